@@ -284,13 +284,20 @@ def with_docker_run(project, image, round_name, script):
     return test.returncode, data
 
 
-def docker_run(binary):
+def docker_run(binary, settings="", kcat=KCAT):
     """kcat commits before the copy is acknowledged."""
-    consume = f"{KCAT} -qu -G g -X auto.offset.reset=earliest -X auto.commit.interval.ms=100 a"
-    script = f"{consume} | while read record; do echo $record | {KCAT} -P -t b; done"
+    consume = f"{kcat} -qu -G g -X auto.offset.reset=earliest -X auto.commit.interval.ms=100 a"
+    script = f"{consume} | while read record; do echo $record | {kcat} -P -t b; done"
     with stack(binary) as project:
+        (project.folder / "chronik.toml").write_text(settings)
         code, data = with_docker_run(project, kcat_image(), "kill-before-produce", script)
     assert (code, data["findings"][0]["kind"]) == (1, "missing-output"), data["text"]
+
+
+def docker_run_with_sasl(binary):
+    keys = ["security.protocol", "sasl.mechanism", "sasl.username", "sasl.password"]
+    login = " ".join(f"-X {key}=$KAFKA_{key.upper().replace('.', '_')}" for key in keys)
+    docker_run(binary, '[security]\nusers = { shop = "secret" }\n', f"{KCAT} {login}")
 
 
 def shell_without_exec(binary):
@@ -379,7 +386,7 @@ def cases(binary):
     binary = os.path.abspath(shutil.which(binary) or binary)
     for case in import_without_compose, readme, two_projects, serializers, connect, docker_run, shell_without_exec:
         yield case.__name__, partial(case, binary)
-    for case in plaintext_inside_sasl_outside, stopped_forwarder, other_checkout:
+    for case in plaintext_inside_sasl_outside, docker_run_with_sasl, stopped_forwarder, other_checkout:
         yield case.__name__, partial(case, binary)
     for name in "two_transactions", "fixed":
         yield f"sink {name}", partial(sink, binary, name)

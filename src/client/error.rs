@@ -77,6 +77,7 @@ impl ErrorCode {
     pub(crate) const INVALID_CONFIG: Self = Self(40);
     pub const POLICY_VIOLATION: Self = Self(44);
     pub(crate) const CONCURRENT_TRANSACTIONS: Self = Self(51);
+    pub const TRANSACTIONAL_ID_AUTHORIZATION_FAILED: Self = Self(53);
     pub(crate) const NON_EMPTY_GROUP: Self = Self(68);
     pub const GROUP_NOT_FOUND: Self = Self(69);
     pub const TOPIC_EXISTS: Self = Self(36);

@@ -25,6 +25,7 @@ pub mod profiles;
 pub mod relay_header;
 pub mod scan;
 pub mod status;
+mod subject;
 pub mod tls;
 pub mod transactions;
 

@@ -51,7 +51,7 @@ impl BrokerProfile {
     pub fn of_node(security: &Security, settings: &Settings) -> Self {
         Self {
             transport: Transport::of(security, &security.options.main),
-            token: security.own_token(),
+            token: security.own_token(&security.options.main),
             broker_ids: settings.broker_ids(),
             loopback_host: Some(settings.advertised_host().to_owned()),
             ..Self::anonymous()
@@ -77,7 +77,7 @@ impl BrokerProfile {
     pub fn for_listener(self, security: &Security, listener: &ListenerSecurity) -> Self {
         Self {
             transport: Transport::of(security, listener),
-            token: (listener.has_sasl() || security.has_authorizer).then(|| security.token.clone()),
+            token: security.own_token(listener),
             ..self
         }
     }

@@ -25,7 +25,14 @@ const MAX_BYTES: u32 = 16 << 10;
 pub struct RelayHeader {
     /// The token of the cluster, which shows that a relay has sent the header.
     pub token: Secret,
-    pub client: SocketAddr,
+    pub client_address: SocketAddr,
+    /// `None` if the relay passes the bytes on unchanged, as the bootstrap port of the main listener does.
+    pub admission: Option<RelayAdmission>,
+}
+
+/// What a relay with its own listener knows about a client, and what that listener still requires.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RelayAdmission {
     /// The client's principal after TLS. SASL replaces it.
     pub principal: Principal,
     /// Empty for a listener without SASL.

@@ -21,6 +21,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_cert::Certificate;
 use x509_cert::der::Decode;
 
+use crate::subject::subject_text;
+
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
@@ -29,7 +31,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 pub type Stream<'a> = Box<dyn Duplex + 'a>;
 
 /// A connection whose handshake is complete.
-pub struct Accepted<'a> {
+pub struct AcceptedConnection<'a> {
     pub stream: Stream<'a>,
     /// The subject of the client's certificate, as in `User:CN=dev`. Without a certificate, it is `User:ANONYMOUS`.
     pub principal: Principal,
@@ -110,9 +112,9 @@ impl Transport {
     }
 
     /// Completes the server's side of the handshake. Fails if the client sends no TLS, or a certificate is rejected.
-    pub async fn accept<'a>(&self, socket: impl Duplex + 'a) -> io::Result<Accepted<'a>> {
+    pub async fn accept<'a>(&self, socket: impl Duplex + 'a) -> io::Result<AcceptedConnection<'a>> {
         let Self::Tls(acceptor, _) = self else {
-            return Ok(Accepted {
+            return Ok(AcceptedConnection {
                 stream: Box::new(socket),
                 principal: Principal::anonymous(),
             });
@@ -123,7 +125,7 @@ impl Transport {
             Some([certificate, ..]) => subject_of(certificate)?,
             _ => Principal::anonymous(),
         };
-        Ok(Accepted {
+        Ok(AcceptedConnection {
             stream: Box::new(stream),
             principal,
         })
@@ -139,11 +141,12 @@ impl Transport {
     }
 }
 
-/// Like Java, this writes the subject as RFC 4514 does: its last part first, and without spaces after the commas.
 fn subject_of(certificate: &CertificateDer<'_>) -> io::Result<Principal> {
     let parsed = Certificate::from_der(certificate)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
-    Ok(Principal::user(&parsed.tbs_certificate.subject.to_string()))
+    Ok(Principal::user(&subject_text(
+        &parsed.tbs_certificate.subject,
+    )))
 }
 
 #[derive(Debug)]

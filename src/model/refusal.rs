@@ -41,7 +41,7 @@ impl Refusal {
     /// What the user can do. The advice is here and not in `cli`, because the log of a node has it too.
     pub fn remedies(&self) -> Vec<String> {
         match self {
-            Self::Denied(denial) => denial.remedies().into(),
+            Self::Denied(denial) => denial.remedies(),
             Self::Unsupported(feature) => vec![feature.remedy().to_owned()],
         }
     }
@@ -51,7 +51,7 @@ impl MissingFeature {
     pub fn remedy(&self) -> &'static str {
         match self {
             Self::ShareGroups | Self::Quotas | Self::Request { .. } => {
-                "start the cluster with --engine kafka, which runs Apache Kafka"
+                "start the cluster with --engine kafka, which runs Apache Kafka without SASL, TLS and ACLs"
             }
             Self::Oauth | Self::Kerberos => "let the client use PLAIN or SCRAM in your tests",
             Self::OldVersion { .. } => {

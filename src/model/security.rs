@@ -227,9 +227,9 @@ impl Security {
         self.options.is_off() && !self.has_authorizer
     }
 
-    /// What our own clients send with [`OWN_MECHANISM`]; `None` if the main listener lets them do everything without it.
-    pub fn own_token(&self) -> Option<Secret> {
-        (self.options.main.has_sasl() || self.has_authorizer).then(|| self.token.clone())
+    /// What our own clients send with [`OWN_MECHANISM`]; `None` if `listener` lets them do everything without it.
+    pub fn own_token(&self, listener: &ListenerSecurity) -> Option<Secret> {
+        (listener.has_sasl() || self.has_authorizer).then(|| self.token.clone())
     }
 
     /// The names and passwords that the cluster starts with; none if nothing asks for a password.

@@ -117,6 +117,48 @@ async fn up_deletes_the_acls_that_have_left_the_file_and_reset_also_those_of_cli
 }
 
 #[tokio::test]
+async fn a_super_user_that_has_left_the_file_loses_its_rights_at_the_next_start() {
+    let (user, nodes) = start(1, "");
+    let file = std::fs::read_to_string(user.path("chronik.toml")).unwrap();
+    let super_user = "[settings]\n'super.users' = 'User:ANONYMOUS'";
+    user.file("chronik.toml", &format!("{file}\n{super_user}"));
+    user.script("chronik-dev down; chronik-dev up -d");
+    assert_eq!(first_error(&nodes[0], "orders").await, None);
+
+    user.file("chronik.toml", &file);
+    user.expect("chronik-dev up -d", 0, "super.users is no longer set");
+    user.script("chronik-dev down; chronik-dev up -d");
+    let denied = Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    assert_eq!(first_error(&nodes[0], "orders").await, denied);
+}
+
+/// Only Linux has more than one loopback address by default.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn an_acl_for_a_subnet_also_holds_on_the_bootstrap_port() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    // Metadata v1 for the topic orders, without a client id.
+    const REQUEST: &[u8] = b"\0\0\0\x16\0\x03\0\x01\0\0\0\x01\xff\xff\0\0\0\x01\0\x06orders";
+    // The error code 29, the name, and no partitions.
+    const DENIED_TOPIC: &[u8] = b"\0\x1d\0\x06orders\0\0\0\0\0";
+    let deny = r#"{ deny = "User:*", operations = ["All"], topic = "*", host = "127.1.0.0/16" },"#;
+    let (user, _) = start(3, &format!("{DESCRIBE_ALL}{deny}"));
+    let status = user.data(&["status"]);
+    for port in status["bootstrap"].as_str().unwrap().split(',') {
+        for (host, is_denied) in [([127, 1, 0, 2], true), ([127, 0, 0, 2], false)] {
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind((host, 0).into()).unwrap();
+            let mut stream = socket.connect(port.parse().unwrap()).await.unwrap();
+            stream.write_all(REQUEST).await.unwrap();
+            let mut response = vec![0; stream.read_u32().await.unwrap() as usize];
+            stream.read_exact(&mut response).await.unwrap();
+            assert_eq!(response.ends_with(DENIED_TOPIC), is_denied, "{port}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn our_commands_need_no_acl_but_search_and_other_clients_do() {
     let (user, nodes) = start(
         1,

@@ -45,9 +45,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         .flatten()
         .chain(
             traffic
-                .refused_requests
-                .iter()
-                .filter(|_| traffic.refusals.is_empty())
+                .unexplained_refusals()
                 .map(|name| RunProblem::RefusedRequest(name)),
         )
         .chain(traffic.refusals.iter().map(RunProblem::Refused))

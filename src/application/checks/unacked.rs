@@ -3,10 +3,14 @@
 //! A client that was killed had no chance to retry. A service may build an output again with other bytes, so for the
 //! output of a rule, the rule decides.
 
+use chronik_client::ErrorCode;
+use chronik_supervisor::traffic::BatchResult;
+
 use super::non_empty;
 use super::problem::ClientProblem;
 use super::producer::{Producer, StoredRecords};
 use crate::Recording;
+use crate::finding::FindingKind;
 
 /// Reports the records that `producer` sent, but that were neither acked nor found in the log.
 ///
@@ -21,6 +25,9 @@ pub(super) fn check<'a>(
     absent.retain(|part| {
         !producer.was_killed_after(part.batch) && !recording.is_output(&part.batch.partition)
     });
+    if recording.options.allowed.contains(&FindingKind::Denied) {
+        absent.retain(|part| !is_denied(&part.batch.result));
+    }
     let (missing, mut undecided): (Vec<_>, _) = absent
         .into_iter()
         .partition(|part| producer.has_full_log(&part.batch.partition));
@@ -44,4 +51,12 @@ pub(super) fn check<'a>(
         non_empty(missing).map(problem),
         non_empty(undecided).map(ClientProblem::UnackedOrRemoved),
     ]
+}
+
+fn is_denied(result: &BatchResult) -> bool {
+    const DENIALS: [ErrorCode; 2] = [
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+    ];
+    matches!(result, BatchResult::Unacked { error: Some(code), .. } if DENIALS.contains(&ErrorCode(*code)))
 }

@@ -219,6 +219,7 @@ impl ApplicationReport {
                 finding.severity = finding.severity.max(Severity::Unknown);
             }
         }
+        drop_consequences_of_denials(&mut findings);
         findings.sort_by_key(|finding| (finding.severity, finding.kind));
         Self {
             clients,
@@ -392,6 +393,19 @@ impl ApplicationReport {
     fn broker(&self) -> Option<(&'static str, String)> {
         let broker = &self.recording.broker;
         (!broker.is_empty()).then(|| ("broker", broker.clone()))
+    }
+}
+
+/// A denial explains why nothing was processed, and the advice of these findings would point elsewhere. The verdict stays
+/// FAIL.
+fn drop_consequences_of_denials(findings: &mut Vec<Finding>) {
+    let fails_by_denial = findings
+        .iter()
+        .any(|finding| finding.kind == FindingKind::Denied && finding.severity == Severity::Error);
+    if fails_by_denial {
+        findings.retain(|finding| {
+            !matches!(finding.kind, FindingKind::NoTraffic | FindingKind::Pending)
+        });
     }
 }
 

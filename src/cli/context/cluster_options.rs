@@ -154,6 +154,7 @@ impl ClusterOptions {
         let Features {
             mut security,
             registry,
+            is_from_project_file,
         } = self.file_features.clone();
         if self.sasl || self.tls {
             let options = &mut security.get_or_insert_default().main;
@@ -174,6 +175,7 @@ impl ClusterOptions {
         Ok(Features {
             security,
             registry: self.schema_registry.or(registry),
+            is_from_project_file,
         })
     }
 

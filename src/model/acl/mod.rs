@@ -7,6 +7,7 @@ mod tests;
 mod text;
 
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -235,6 +236,13 @@ impl Acl {
         } else {
             Ok(())
         }
+    }
+
+    /// Whether a client can have this host. Kafka also accepts host names, which never match.
+    pub fn has_usable_host(&self) -> bool {
+        self.host == WILDCARD
+            || self.host.parse::<IpAddr>().is_ok()
+            || Subnet::parse(&self.host).is_some()
     }
 
     fn applies_to(&self, client: &AclClient) -> bool {

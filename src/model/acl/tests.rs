@@ -96,9 +96,8 @@ fn a_client_may_write_to_a_topic_unless_denials_cover_all_that_is_allowed() {
 #[test]
 fn a_denial_names_the_acl_to_add_or_the_one_to_remove() {
     let acls = [prefixed(deny(All.group("it's")))].into();
-    let [line, command] = rights(&acls)
-        .denial(Write.transactional_id("tx"))
-        .remedies();
+    let remedies = |action| rights(&acls).denial(action).remedies();
+    let [line, command] = remedies(Write.transactional_id("tx")).try_into().unwrap();
     assert!(line.ends_with(
         r#"{ allow = "User:alice", operations = ["Write"], transactional_id = "tx" },"#
     ));
@@ -107,8 +106,10 @@ fn a_denial_names_the_acl_to_add_or_the_one_to_remove() {
             "--add --allow-principal User:alice --operation Write --transactional-id tx"
         )
     );
-    let [_, command] = rights(&acls).denial(Read.group("it's mine")).remedies();
+    let [_, command] = remedies(Read.group("it's mine")).try_into().unwrap();
     assert!(command.ends_with(
         r"--remove --force --deny-principal User:alice --operation All --group 'it'\''s' --resource-pattern-type prefixed"
     ));
+    let [advice] = remedies(Read.group("*")).try_into().unwrap();
+    assert!(advice.ends_with("give it another name"));
 }

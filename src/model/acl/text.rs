@@ -97,17 +97,21 @@ fn shell_word(text: &str) -> String {
 
 impl Denial {
     /// How to allow the action: one line for chronik.toml, and one for any Kafka cluster.
-    pub fn remedies(&self) -> [String; 2] {
+    pub fn remedies(&self) -> Vec<String> {
         const COMMAND: &str = "kafka-acls --bootstrap-server $BOOTSTRAP_SERVERS";
         match &self.denied_by {
-            None => [
+            // An ACL for this name would be invalid, or would allow every resource.
+            None if ["", WILDCARD].contains(&self.needed.pattern.name.as_str()) => {
+                vec!["no ACL can name only this resource; give it another name".to_owned()]
+            }
+            None => vec![
                 format!("add to acls in chronik.toml: {}", self.needed.toml_line()),
                 format!(
                     "or run as an administrator: {COMMAND} --add {}",
                     self.needed.options()
                 ),
             ],
-            Some(acl) => [
+            Some(acl) => vec![
                 format!("remove from acls in chronik.toml: {}", acl.toml_line()),
                 format!(
                     "or run as an administrator: {COMMAND} --remove --force {}",

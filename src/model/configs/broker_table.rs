@@ -6,11 +6,12 @@ use super::{AllowedValues, ConfigKey, FETCH_MAX_BYTES};
 use crate::{Settings, SyncMode, defaults};
 
 const INT_MAX: i64 = i32::MAX as i64;
-/// The authorizers of KRaft and of ZooKeeper. They all apply ACLs in the same way.
+/// The authorizers of KRaft, of ZooKeeper and of Confluent Server. They all apply ACLs in the same way.
 const AUTHORIZERS: &[&str] = &[
     Settings::STANDARD_AUTHORIZER,
     "kafka.security.authorizer.AclAuthorizer",
     "kafka.security.auth.SimpleAclAuthorizer",
+    "io.confluent.kafka.security.authorizer.ConfluentServerAuthorizer",
     "",
 ];
 

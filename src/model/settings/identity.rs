@@ -1,9 +1,8 @@
-//! The settings that make a cluster look like the broker that it replaces, and those of the authorizer.
+//! The settings that make a cluster look like the broker that it replaces.
 
 use kafka_protocol::ResponseError;
 
 use super::Settings;
-use crate::acl::Principal;
 use crate::{BrokerIds, ClusterId};
 
 impl Settings {
@@ -11,8 +10,6 @@ impl Settings {
     pub const ADVERTISED_HOST: &str = "advertised.host.name";
     pub const CLUSTER_ID: &str = "cluster.id";
     pub const AUTO_CREATE_ERROR: &str = "auto.create.topics.error";
-    pub const AUTHORIZER: &str = "authorizer.class.name";
-    pub const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
     pub fn broker_ids(&self) -> BrokerIds {
         self.number(Self::BROKER_IDS, BrokerIds::default())
@@ -37,23 +34,6 @@ impl Settings {
             Some("LEADER_NOT_AVAILABLE") => ResponseError::LeaderNotAvailable,
             _ => ResponseError::UnknownTopicOrPartition,
         }
-    }
-
-    /// Whether the brokers apply ACLs.
-    pub fn has_authorizer(&self) -> bool {
-        self.get(Self::AUTHORIZER)
-            .is_some_and(|class| !class.is_empty())
-    }
-
-    /// Whether `super.users` names the principal.
-    pub fn is_super_user(&self, principal: &Principal) -> bool {
-        self.get("super.users")
-            .is_some_and(|list| list.split(';').any(|user| user.trim() == principal.0))
-    }
-
-    /// Whether everyone may use a resource that has no ACL.
-    pub fn allows_without_acl(&self) -> bool {
-        self.flag("allow.everyone.if.no.acl.found", false)
     }
 
     /// The notes about settings that another engine would ignore in silence.

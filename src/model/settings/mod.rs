@@ -1,5 +1,6 @@
 //! The settings of `--set KEY=VALUE`. A setting that Kafka also has as a config uses Kafka's name.
 
+mod authorizer;
 mod identity;
 #[cfg(test)]
 mod tests;

@@ -57,7 +57,7 @@ struct SaslExchange<'a, 'b> {
 /// closed.
 pub(super) async fn admit<'a>(
     socket: &'a mut TcpStream,
-    client: SocketAddr,
+    client_address: SocketAddr,
     transport: &Transport,
     cx: &HandlerContext,
 ) -> Result<(Stream<'a>, Session), CloseReason> {
@@ -65,12 +65,16 @@ pub(super) async fn admit<'a>(
     if security.is_off() {
         return Ok((
             Box::new(socket),
-            Session::new(client, Principal::anonymous()),
+            Session::new(client_address, Principal::anonymous()),
         ));
     }
-    if let Some(header) = RelayHeader::read(socket, &security.token).await? {
-        let session = Session::new(header.client, header.principal);
-        return authenticate(Box::new(socket), session, &header.mechanisms, cx).await;
+    let header = RelayHeader::read(socket, &security.token).await?;
+    let client_address = header
+        .as_ref()
+        .map_or(client_address, |header| header.client_address);
+    if let Some(admission) = header.and_then(|header| header.admission) {
+        let session = Session::new(client_address, admission.principal);
+        return authenticate(Box::new(socket), session, &admission.mechanisms, cx).await;
     }
     let accepted = transport
         .accept(socket)
@@ -81,7 +85,7 @@ pub(super) async fn admit<'a>(
             }
             _ => error.into(),
         })?;
-    let session = Session::new(client, accepted.principal);
+    let session = Session::new(client_address, accepted.principal);
     authenticate(
         accepted.stream,
         session,

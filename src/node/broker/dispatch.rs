@@ -385,7 +385,7 @@ impl RequestTask {
             | RequestKind::DeleteGroups(_) => {
                 let client = GroupClient {
                     id: client_id,
-                    host: self.session.client.ip(),
+                    host: self.session.client_address.ip(),
                     acl_client: self.requester.as_ref().map(|requester| &requester.client),
                 };
                 self.groups.handle(version, client, request).await?

@@ -27,6 +27,10 @@ struct LastMentions {
 
 impl RefusalLog {
     /// Logs a refusal, and reports it to the supervisor before the client gets its response.
+    ///
+    /// The report is a blocking write to stdout, on an async thread. If another task wrote it later, the client could exit
+    /// first, and the verdict would miss the refusal. The write waits only while the pipe to the supervisor is full, which
+    /// is rare: [`REPORT_PAUSE`] and [`MAX_REFUSALS`] limit the number of reports.
     pub(super) fn report(&self, refusal: Refusal) {
         self.mention(
             &refusal,

@@ -10,7 +10,7 @@ use chronik_model::security::Security;
 #[derive(Debug)]
 pub(super) struct Session {
     /// The client's own address, even if it connects through a relay.
-    pub client: SocketAddr,
+    pub client_address: SocketAddr,
     /// From SASL or TLS.
     pub principal: Principal,
     /// Set when the client shows the token of our own clients. On a listener without SASL, requests may come before that.
@@ -25,9 +25,9 @@ enum OwnClient {
 }
 
 impl Session {
-    pub(super) fn new(client: SocketAddr, principal: Principal) -> Self {
+    pub(super) fn new(client_address: SocketAddr, principal: Principal) -> Self {
         Self {
-            client,
+            client_address,
             principal,
             own_client: OnceLock::new(),
         }
@@ -63,7 +63,7 @@ impl Session {
         };
         (!spec.settings.is_super_user(principal)).then(|| AclClient {
             principal: principal.clone(),
-            host: self.client.ip(),
+            host: self.client_address.ip(),
             may_act_without_acl: spec.settings.allows_without_acl(),
         })
     }

@@ -17,8 +17,8 @@ use chronik_model::security::{ListenerSecurity, OWN_MECHANISM, Secret, Security}
 
 const FOREIGN_HOST: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed\n";
 const FOREIGN_PAGE: &str = "requests from other web pages are not allowed\n";
-const NO_PASSWORD: &str =
-    "this port requires a user and a password from chronik.toml or from `chronik-dev env`\n";
+/// Clients of the Schema Registry show only an error in this form.
+const NO_PASSWORD: &str = r#"{"error_code": 401, "message": "this port requires a user and a password from chronik.toml (registry_users for the Schema Registry) or from `chronik-dev env`"}"#;
 /// A browser sends credentials only after a refusal. Where a password is optional, this path provokes one.
 const LOGIN_PATH: &str = "/_login";
 
@@ -66,10 +66,13 @@ pub(super) async fn check(
             next.run(request).await
         }
         _ => {
-            let challenge = [(
-                header::WWW_AUTHENTICATE,
-                r#"Basic realm="chronik-dev", charset="UTF-8""#,
-            )];
+            let challenge = [
+                (
+                    header::WWW_AUTHENTICATE,
+                    r#"Basic realm="chronik-dev", charset="UTF-8""#,
+                ),
+                (header::CONTENT_TYPE, "application/json"),
+            ];
             (StatusCode::UNAUTHORIZED, challenge, NO_PASSWORD).into_response()
         }
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_model::acl::{
-    Acl, CLUSTER_NAME, Operation, PatternType, Permission, Principal, ResourcePattern,
+    Acl, CLUSTER_NAME, InvalidAcl, Operation, PatternType, Permission, Principal, ResourcePattern,
     ResourceType, WILDCARD,
 };
 use serde::Deserialize;
@@ -60,9 +60,6 @@ impl AclKeys {
             return Err(r#"an ACL needs operations, as in operations = ["Read", "Write"]"#.into());
         }
         let host = self.host.as_deref().unwrap_or(WILDCARD);
-        if host != WILDCARD && host.parse::<std::net::IpAddr>().is_err() {
-            return Err("the host of an ACL must be an IP address".into());
-        }
         let pattern = self.pattern()?;
         self.operations
             .iter()
@@ -75,6 +72,9 @@ impl AclKeys {
                     permission,
                 };
                 acl.check().map_err(|error| error.to_string())?;
+                if !acl.has_usable_host() {
+                    return Err(InvalidAcl::Host.to_string());
+                }
                 Ok(acl)
             })
             .collect()

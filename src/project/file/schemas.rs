@@ -40,6 +40,7 @@ impl ProjectFile {
         Ok(Features {
             security: Some(self.security(keys)?),
             registry,
+            is_from_project_file: true,
         })
     }
 

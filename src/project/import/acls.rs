@@ -55,7 +55,7 @@ fn fits_project_file(acl: &Acl) -> bool {
         && ![&acl.principal.0, &pattern.name]
             .iter()
             .any(|text| text.contains('$'))
-        && (acl.host == WILDCARD || acl.host.parse::<std::net::IpAddr>().is_ok())
+        && acl.has_usable_host()
         && (pattern.resource_type != ResourceType::Topic
             || is_wildcard
             || !pattern.name.contains(WILDCARD))

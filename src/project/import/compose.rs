@@ -150,12 +150,14 @@ impl<'a> Replacement<'a> {
                 .not_needed
                 .add(&label, "each node is also a controller"),
             Role::ZooKeeper => setup.not_needed.add(&label, "there is no ZooKeeper"),
-            Role::TopicJob if classified.script.acls.is_empty() => {
+            Role::TopicJob
+                if classified.script.acls.is_empty() && classified.script.users.is_empty() =>
+            {
                 setup.not_needed.add(&label, "`up` creates the topics");
             }
             Role::TopicJob => setup
                 .not_needed
-                .add(&label, "`up` creates the topics and ACLs"),
+                .add(&label, "`up` creates the topics, users and ACLs"),
             Role::Registry => note_registry_settings(classified, setup),
             Role::Client => unreachable!("a client is not replaced"),
         }
@@ -193,6 +195,7 @@ impl<'a> Replacement<'a> {
             .security
             .acls
             .extend(classified.script.acls.iter().cloned());
+        setup.security.users.extend(classified.script.users.clone());
         for topic in &classified.script.topics {
             setup.add_topic(topic.clone());
         }

@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::listener::Listener;
 use super::setup::{BrokerProperties, NamesByReason};
+use super::shell::ShellCommand;
 
 /// The prefixes of Kafka's settings, and of the bitnami image's own variables.
 const PREFIXES: [&str; 7] = [
@@ -39,7 +40,7 @@ pub struct ImportedSecurity {
     pub(super) listeners: BTreeMap<String, NamedListener>,
     /// The ports that containers dial, if they differ from the main listener.
     container_ports: BTreeMap<u16, ListenerSecurity>,
-    users: BTreeMap<String, String>,
+    pub(super) users: BTreeMap<String, String>,
     registry_users: BTreeMap<String, String>,
     pub(super) has_authorizer: bool,
     pub(super) acls: BTreeSet<Acl>,
@@ -49,6 +50,18 @@ pub struct ImportedSecurity {
 pub(super) fn is_replaced(name: &str) -> bool {
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         && !UNSUPPORTED.iter().any(|word| name.contains(word))
+}
+
+/// The name and the password of the user that a `kafka-configs` command creates. `None` if the command does something
+/// else, or has a value that is computed at run time.
+pub(super) fn added_scram_user(command: &ShellCommand) -> Option<(&str, &str)> {
+    static PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"^SCRAM-SHA-\d+=\[[^\]]*?password=([^\],]+)").expect("the expression is valid")
+    });
+    let name = command.values(&["--entity-name", "--user"]).next()?;
+    let config = command.values(&["--add-config"]).next()?;
+    let (_, [password]) = PASSWORD.captures(config)?.extract();
+    (!name.contains('$') && !password.contains('$')).then_some((name, password))
 }
 
 impl ImportedSecurity {

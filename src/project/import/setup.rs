@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::admin::NewTopic;
 use chronik_model::configs::{ConfigEffect, ConfigError, check_setting, check_topic_config};
+use chronik_model::security::ListenerSecurity;
 use chronik_model::{ContainerAddresses, DOCKER_HOST, Settings, defaults};
 use chronik_ports::RegistryPort;
 use chronik_protocol::topic::check_name;
@@ -384,16 +385,26 @@ impl ImportedSetup {
             self.security.main = listeners[0].security.clone();
             self.identity.is_on_localhost = listeners[0].host == "localhost";
         }
-        for other in listeners
-            .extract_if(.., |listener| listener.security != self.security.main)
-            .collect::<Vec<_>>()
-        {
+        let best_port = listeners[0].bound_port;
+        // In a cluster without security, a further listener would rule out `--engine kafka`. Its port goes to a node instead.
+        let is_further = |listener: &mut Listener<'_>| {
+            let is_secured = listener.security != ListenerSecurity::default();
+            listener.security != self.security.main
+                || (is_secured && listener.is_local() && listener.bound_port != best_port)
+        };
+        for other in listeners.extract_if(.., is_further).collect::<Vec<_>>() {
             if let Some(port) = port_of(&other).filter(|_| other.host != DOCKER_HOST) {
                 self.security.add_listener(&other, port);
             }
         }
         self.ports.extend(listeners.first().and_then(port_of));
         for listener in listeners.iter().filter(|listener| listener.is_local()) {
+            if self.brokers == 1 && listener.bound_port != best_port {
+                self.warnings.insert(format!(
+                    "port {} closes when one node is killed; to keep it open, move it to `ports` in a table [listeners.NAME]",
+                    listener.port
+                ));
+            }
             self.further_ports.extend(
                 [listener.port]
                     .into_iter()

@@ -254,17 +254,48 @@ fn users_are_found_in_a_file_that_a_variable_names() {
 }
 
 #[test]
+fn a_user_that_a_script_creates_with_kafka_configs_is_taken_over() {
+    let rest = "      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: IN:PLAINTEXT,OUT:SASL_PLAINTEXT
+  job:
+    image: apache/kafka
+    command: kafka-configs --alter --add-config SCRAM-SHA-256=[iterations=8192,password=sesame] --entity-type users --entity-name alice";
+    assert_imports(
+        &[("compose.yml", &format!("{KAFKA}{rest}"))],
+        &[r#"users."alice" = "sesame""#, "job:\n    profiles"],
+    );
+}
+
+#[test]
+fn a_second_listener_with_the_same_sasl_protocol_keeps_its_own_port() {
+    let text = "services:
+  kafka:
+    image: apache/kafka
+    ports: ['9092:9092', '9094:9094']
+    environment:
+      KAFKA_ADVERTISED_LISTENERS: BROKER://localhost:9092,CLIENT://localhost:9094
+      KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: BROKER:SASL_PLAINTEXT,CLIENT:SASL_PLAINTEXT";
+    assert_imports(
+        &[("compose.yml", text)],
+        &["ports = [9092]\n", "[listeners.client]\nports = [9094]"],
+    );
+}
+
+#[test]
 fn the_authorizer_is_taken_over_with_the_acls_that_a_script_adds() {
     let rest = "      KAFKA_AUTHORIZER_CLASS_NAME: kafka.security.authorizer.AclAuthorizer
       KAFKA_SUPER_USERS: User:admin
   job:
     image: apache/kafka
-    command: kafka-acls --add --allow-principal User:a --consumer --topic pay --group g --resource-pattern-type prefixed";
+    command: kafka-acls --add --allow-principal User:a --consumer --topic pay --group g --resource-pattern-type prefixed
+  office:
+    image: apache/kafka
+    command: kafka-acls --add --deny-principal User:a --deny-host 10.0.0.0/8 --topic pay";
     assert_imports(
         &[("compose.yml", &format!("{KAFKA}{rest}"))],
         &[
             r#"{ allow = "User:a", operations = ["Read"], topic = "pay", prefixed = true },"#,
             r#"{ allow = "User:a", operations = ["Read"], group = "g", prefixed = true },"#,
+            r#"{ deny = "User:a", operations = ["All"], topic = "pay", host = "10.0.0.0/8" },"#,
             r#""super.users" = "User:admin""#,
             "job:\n    profiles",
         ],

@@ -1,12 +1,13 @@
-//! Finds the topics and ACLs that a service creates, and decides whether it does anything else.
+//! Finds the topics, ACLs and users that a service creates, and decides whether it does anything else.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::admin::NewTopic;
 use chronik_model::acl::Acl;
 use chronik_protocol::topic::check_name;
 
 use super::acls::added_acls;
+use super::security::added_scram_user;
 use super::shell::{ShellCommand, words};
 use super::variables::{Variables, assignment};
 
@@ -59,6 +60,8 @@ const RPK_FLAGS: [&str; 5] = [
 pub(super) struct TopicScript {
     pub topics: Vec<NewTopic>,
     pub acls: Vec<Acl>,
+    /// The passwords of the SCRAM users, by name.
+    pub users: BTreeMap<String, String>,
     /// Whether it also creates topics whose names or settings are computed at run time.
     pub has_unknown_topics: bool,
     /// Whether a creation fails if the topic exists.
@@ -86,6 +89,9 @@ impl TopicScript {
                     Some(acls) => script.acls.extend(acls),
                     None => drop(script.other_programs.insert(command.program.clone())),
                 },
+                "kafka-configs" if let Some((name, password)) = added_scram_user(command) => {
+                    script.users.insert(name.to_owned(), password.to_owned());
+                }
                 "rpk" => script.add_rpk(command),
                 program if WITHOUT_EFFECT.contains(&program) => {}
                 program => {
@@ -99,9 +105,11 @@ impl TopicScript {
 
     /// Whether `up` does all that the script does.
     pub(super) fn is_replaceable(&self) -> bool {
-        (!self.topics.is_empty() || !self.acls.is_empty() || !self.unsupported.is_empty())
-            && !self.has_unknown_topics
-            && self.other_programs.is_empty()
+        let has_no_effect = self.topics.is_empty()
+            && self.acls.is_empty()
+            && self.users.is_empty()
+            && self.unsupported.is_empty();
+        !has_no_effect && !self.has_unknown_topics && self.other_programs.is_empty()
     }
 
     fn add_rpk(&mut self, command: &ShellCommand) {

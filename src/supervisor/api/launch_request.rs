@@ -67,6 +67,8 @@ pub struct LaunchRequest {
 pub struct Features {
     pub security: Option<SecurityOptions>,
     pub registry: Option<RegistryPort>,
+    /// A project file describes all of the security, so the cluster forgets the stored settings of its authorizer.
+    pub is_from_project_file: bool,
 }
 
 impl Features {

@@ -233,6 +233,13 @@ pub fn digest(record: &Record) -> u64 {
 }
 
 impl Traffic {
+    /// The [`Self::refused_requests`], unless a node has explained its refusals itself.
+    pub fn unexplained_refusals(&self) -> impl Iterator<Item = &String> {
+        self.refused_requests
+            .iter()
+            .filter(|_| self.refusals.is_empty())
+    }
+
     /// The consumer groups that clients have joined or committed offsets to.
     pub fn groups(&self) -> BTreeSet<&str> {
         let joined = self.clients.iter().flat_map(|client| &client.groups);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use chronik_model::defaults::{FIRST_FORWARDED_PORT, PORT_STRIDE, WILDCARD_PORT_OFFSET};
-use chronik_model::security::{ListenerSecurity, SecurityOptions, SecurityProtocol};
+use chronik_model::security::{ListenerSecurity, NamedListener, SecurityOptions, SecurityProtocol};
 use chronik_model::{ClientListener, ClusterSpec, PortPlan, Service};
 use chronik_ports::{BindError, PortLease};
 
@@ -72,47 +72,71 @@ fn reserve_named(
 ) -> Result<(), BindError> {
     let stored = std::mem::take(&mut spec.listeners);
     // The fixed ports come first, so that no other port can take their place.
-    let fixed_ports: BTreeSet<u16> = security
-        .listeners
-        .values()
-        .flat_map(|named| named.ports.iter().take(spec.node_count()))
-        .copied()
-        .collect();
-    for port in &fixed_ports {
-        lease.reserve_relay(Ipv4Addr::LOCALHOST, *port)?;
-    }
+    let fixed_ports = reserve_fixed_ports(security, spec.node_count(), lease)?;
+    let is_free = |port: &u16| !fixed_ports.contains(port) && !spec.ports.contains(*port);
     for (name, named) in &security.listeners {
         let before = stored.get(name);
-        // A node keeps its port if it can, because running clients remember it.
-        let is_free = |port: &u16| !fixed_ports.contains(port) && !spec.ports.contains(*port);
-        let mut choose = |fixed: Option<&u16>, before: Option<u16>| match fixed {
-            Some(port) => Ok(*port),
-            None => lease
-                .reserve_relay(Ipv4Addr::LOCALHOST, before.filter(is_free).unwrap_or(0))
-                .or_else(|_taken| lease.reserve_relay(Ipv4Addr::LOCALHOST, 0)),
-        };
         let mut listener = loopback_listener(spec, &named.security);
-        // As on the main listener, the first port of a list that is shorter than the cluster is the bootstrap port.
-        let is_short = named.ports.len() < spec.node_count();
         if spec.node_count() > 1 {
-            listener.bootstrap_port = Some(choose(
-                named.ports.first().filter(|_| is_short),
-                before.and_then(|old| old.bootstrap_port),
-            )?);
+            let fixed = fixed_bootstrap_port(named, spec.node_count());
+            let previous = before.and_then(|old| old.bootstrap_port);
+            listener.bootstrap_port = Some(choose_port(fixed, previous.filter(is_free), lease)?);
         }
         for position in 0..spec.node_count() {
-            let fixed = named
-                .ports
-                .get(position)
-                .filter(|_| position > 0 || !is_short);
-            listener.ports.push(choose(
-                fixed,
-                before.and_then(|old| old.ports.get(position).copied()),
-            )?);
+            let fixed = fixed_node_port(named, position, spec.node_count());
+            let previous = before.and_then(|old| old.ports.get(position).copied());
+            let port = choose_port(fixed, previous.filter(is_free), lease)?;
+            listener.ports.push(port);
         }
         spec.listeners.insert(name.clone(), listener);
     }
     Ok(())
+}
+
+/// Reserves the ports that the user has given to the further listeners, and returns them.
+fn reserve_fixed_ports(
+    security: &SecurityOptions,
+    nodes: usize,
+    lease: &mut PortLease,
+) -> Result<BTreeSet<u16>, BindError> {
+    let ports: BTreeSet<u16> = security
+        .listeners
+        .values()
+        .flat_map(|named| named.ports.iter().take(nodes))
+        .copied()
+        .collect();
+    for port in &ports {
+        lease.reserve_relay(Ipv4Addr::LOCALHOST, *port)?;
+    }
+    Ok(ports)
+}
+
+/// As on the main listener, the first port of a list that is shorter than the cluster is the bootstrap port.
+fn fixed_bootstrap_port(named: &NamedListener, nodes: usize) -> Option<u16> {
+    let is_short = named.ports.len() < nodes;
+    named.ports.first().copied().filter(|_| is_short)
+}
+
+fn fixed_node_port(named: &NamedListener, position: usize, nodes: usize) -> Option<u16> {
+    if position == 0 && fixed_bootstrap_port(named, nodes).is_some() {
+        return None;
+    }
+    named.ports.get(position).copied()
+}
+
+/// Returns the `fixed` port, which is already reserved. Without one, this reserves the `previous` port if it can, because
+/// running clients remember it. Otherwise the kernel chooses.
+fn choose_port(
+    fixed: Option<u16>,
+    previous: Option<u16>,
+    lease: &mut PortLease,
+) -> Result<u16, BindError> {
+    if let Some(port) = fixed {
+        return Ok(port);
+    }
+    lease
+        .reserve_relay(Ipv4Addr::LOCALHOST, previous.unwrap_or(0))
+        .or_else(|_taken| lease.reserve_relay(Ipv4Addr::LOCALHOST, 0))
 }
 
 fn loopback_listener(spec: &ClusterSpec, security: &ListenerSecurity) -> ClientListener {

@@ -221,6 +221,9 @@ async fn prepare_spec(
 ) -> Result<(ClusterSpec, PortLease, Vec<String>), StartError> {
     let mut notices = Vec::new();
     let (mut spec, mut lease) = spec_with_ports(user_dirs, dir, request, &mut notices).await?;
+    if request.features.is_from_project_file {
+        spec.settings.reset_authorizer();
+    }
     spec.settings.extend(&request.settings);
     if let Some(engine) = &request.engine {
         spec.engine = engine.clone();

@@ -1,4 +1,4 @@
-//! Checks the forwarders that the tested container can reach, whoever has started them.
+//! Checks every forwarder that the tested container can reach, including those that this test did not start.
 //!
 //! A service may have the broker's name in its own configuration. If that name leads to another cluster, the service writes
 //! there. If the forwarder stops, the service gets the blame for the records that it could not read.

@@ -70,6 +70,17 @@ impl<'a> ContainerLauncher<'a> {
                     .map(|name| (name.into(), url.clone())),
             );
         }
+        // A service that has its own credentials keeps them.
+        let has_login = service
+            .environment
+            .keys()
+            .any(|name| name.starts_with("KAFKA_SASL_"));
+        if listener.security.has_sasl() && !has_login {
+            variables.extend(
+                spec.security
+                    .listener_variables(&listener.security, "KAFKA"),
+            );
+        }
         Ok(Self {
             service,
             command,

@@ -151,9 +151,7 @@ fn refusals(traffic: &Traffic) -> impl Iterator<Item = String> {
         .into_iter()
         .map(|code| format!("the broker answered with {}", ErrorCode(code).name()));
     traffic
-        .refused_requests
-        .iter()
-        .filter(|_| traffic.refusals.is_empty())
+        .unexplained_refusals()
         .map(|name| format!("the broker refused {name}: it does not support that version"))
         .chain(errors)
 }

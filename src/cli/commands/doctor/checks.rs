@@ -20,7 +20,7 @@ use nix::sys::resource::{Resource, getrlimit};
 use super::disk;
 use crate::cli::output::advice::{command, for_port};
 use crate::cli::output::render::first_few;
-use crate::cli::output::render::tables::SHOWN_REFUSALS;
+use crate::cli::output::render::tables::{listed_refusals, unlisted_refusals};
 
 /// Number of files that the supervisor has open to reserve the ports of one node: lock files and
 /// sockets.
@@ -172,23 +172,18 @@ fn outages_of(status: &ClusterStatus) -> Vec<Finding> {
         Finding::good("limits", format!("in cluster {cluster}, {reached}"))
             .with_problem(Severity::Poor, reached.limit.remedy())
     });
-    let refusals = status
-        .refusals
-        .iter()
-        .rev()
-        .take(SHOWN_REFUSALS)
-        .map(|recent| {
-            let refusal = &recent.refusal;
-            Finding::good(
-                "refusals",
-                format!("in cluster {cluster}, {}", escape(&refusal.to_string())),
-            )
-            .with_problem(Severity::Poor, escape(&refusal.remedies().join(" ")))
-        });
+    let refusals = listed_refusals(status).into_iter().map(|refusal| {
+        Finding::good(
+            "refusals",
+            format!("in cluster {cluster}, {}", escape(&refusal.to_string())),
+        )
+        .with_problem(Severity::Poor, escape(&refusal.remedies().join(" ")))
+    });
     died.chain(leaderless)
         .chain(retries)
         .chain(limits)
         .chain(refusals)
+        .chain(unlisted_refusals(status).map(|text| Finding::good("refusals", text)))
         .collect()
 }
 

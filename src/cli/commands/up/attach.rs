@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use chronik_model::{ClientListener, ClusterSpec, HostPort};
+use chronik_model::{ClientListener, ClusterSpec, HostPort, Settings};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
@@ -42,7 +42,7 @@ pub(super) async fn attach(
         .map_err(|error| with_advice(&error, &request.cluster))?;
     if load_spec(&user_dirs(), &request.cluster).is_ok_and(|spec| !request.features.are_in(&spec)) {
         return Err(Failure::usage(
-            "the Schema Registry, SASL and TLS cannot be changed while the cluster runs",
+            "the Schema Registry, listeners and users cannot be changed while the cluster runs, and ACLs cannot be turned on or off",
         )
         .hint(format!(
             "{}, then repeat this command",
@@ -69,6 +69,7 @@ pub(super) async fn attach(
     status.took_ms = status.took_ms.and(Some(millis(began.elapsed())));
     let warnings = not_ready(&status)
         .chain(unmet(request, &status))
+        .chain(removed_authorizer_setting(request))
         .chain(loss);
     let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
     ready.warnings.extend(warnings);
@@ -209,6 +210,21 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
         let up = command(&status.cluster, &format!("up -d {words}"));
         format!("{words} does not apply to a running cluster; {down}, then {up}")
     })
+}
+
+/// Returns a warning if the running cluster has a setting of the authorizer that the next start will drop.
+fn removed_authorizer_setting(request: &LaunchRequest) -> Option<String> {
+    if !request.features.is_from_project_file {
+        return None;
+    }
+    let spec = load_spec(&user_dirs(), &request.cluster).ok()?;
+    let key = Settings::AUTHORIZER_KEYS
+        .into_iter()
+        .find(|key| spec.settings.get(key).is_some() && request.settings.get(key).is_none())?;
+    let down = command(request.cluster.as_str(), "down");
+    Some(format!(
+        "{key} is no longer set, but the running cluster still uses it; {down}, then repeat this command"
+    ))
 }
 
 /// The settings, links and engine of `request` that the cluster lacks, as options of the command line.

@@ -1,19 +1,39 @@
 //! Formats statuses and port plans as tables. Each state is shown as a symbol and a word.
 
-use chronik_model::{NodeId, PortPlan, ReplicaRole};
+use chronik_model::{NodeId, PortPlan, Refusal, ReplicaRole};
 use chronik_supervisor::{
     ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
 };
 use serde_json::Value;
 
+use super::progress::refusal_text;
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
 
-/// `status` and `doctor` show this many of the newest refusals.
-pub(crate) const SHOWN_REFUSALS: usize = 3;
+/// `status` and `doctor` show this many denials, and as many missing features.
+const MAX_LISTED_REFUSALS: usize = 5;
 
 /// More lines would push the table of nodes off the screen.
 const MAX_LISTED_LOSSES: usize = 10;
+
+/// The newest missing features, and then the newest denials.
+pub(crate) fn listed_refusals(status: &ClusterStatus) -> Vec<&Refusal> {
+    let newest_first = status.refusals.iter().rev().map(|recent| &recent.refusal);
+    let (mut features, denials): (Vec<_>, Vec<_>) =
+        newest_first.partition(|refusal| matches!(refusal, Refusal::Unsupported(_)));
+    features.truncate(MAX_LISTED_REFUSALS);
+    features.extend(denials.into_iter().take(MAX_LISTED_REFUSALS));
+    features
+}
+
+/// Says how many refusals [`listed_refusals`] leaves out; `None` if it has all.
+pub(crate) fn unlisted_refusals(status: &ClusterStatus) -> Option<String> {
+    let count = status.refusals.len() - listed_refusals(status).len();
+    let logs = command(&status.cluster, "logs");
+    (count > 0).then(|| {
+        format!("refused requests that are not listed here: {count}; to see them, use {logs}")
+    })
+}
 
 /// Describes a cluster: a headline, its nodes, and its faults and problems.
 pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
@@ -73,8 +93,9 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
         )
     });
     parts.extend(limits);
-    let refusals = status.refusals.iter().rev().take(SHOWN_REFUSALS);
-    parts.extend(refusals.map(|recent| super::progress::refusal_text(&recent.refusal, style)));
+    let refusals = listed_refusals(status).into_iter();
+    parts.extend(refusals.map(|refusal| refusal_text(refusal, style)));
+    parts.extend(unlisted_refusals(status));
     let retries = status
         .retries
         .iter()

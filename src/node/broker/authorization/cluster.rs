@@ -26,7 +26,7 @@ use kafka_protocol::messages::{
     ElectLeadersResponse, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 
-use super::{Check, Decision};
+use super::{Decision, RequestCheck};
 use crate::broker::handlers::missing_features::quota_errors;
 
 /// The first version of DescribeLogDirs with an error code. Before it, a denial is an empty list.
@@ -37,17 +37,17 @@ const ELECTION_ERROR: i16 = 1;
 /// Everyone may list the brokers.
 pub(super) fn describe(
     _: &DescribeClusterRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeClusterResponse> {
     let check = check.clone();
-    Decision::allow().then(move |response: &mut DescribeClusterResponse| {
+    Decision::allow().amend(move |response: &mut DescribeClusterResponse| {
         check.restrict_cluster(&mut response.cluster_authorized_operations);
     })
 }
 
 pub(super) fn describe_quorum(
     _: &DescribeQuorumRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeQuorumResponse> {
     check.require(Describe.cluster(), |code| {
         DescribeQuorumResponse::default().with_error_code(code)
@@ -56,7 +56,7 @@ pub(super) fn describe_quorum(
 
 pub(super) fn describe_log_dirs(
     _: &DescribeLogDirsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeLogDirsResponse> {
     check.require(Describe.cluster(), |code| {
         DescribeLogDirsResponse::default().with_error_code(if check.version < LOG_DIRS_ERROR {
@@ -69,7 +69,7 @@ pub(super) fn describe_log_dirs(
 
 pub(super) fn elect_leaders(
     request: &ElectLeadersRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ElectLeadersResponse> {
     check.require(Alter.cluster(), |code| {
         let topics = request.topic_partitions.iter().flatten().map(|topic| {
@@ -94,7 +94,7 @@ pub(super) fn elect_leaders(
 
 pub(super) fn alter_reassignments(
     request: &AlterPartitionReassignmentsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
     check.require(Alter.cluster(), |code| {
         let topics = request.topics.iter().map(|topic| {
@@ -115,7 +115,7 @@ pub(super) fn alter_reassignments(
 
 pub(super) fn list_reassignments(
     request: &ListPartitionReassignmentsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ListPartitionReassignmentsResponse> {
     check.require(Describe.cluster(), |code| {
         let topics = request.topics.iter().flatten().map(|topic| {
@@ -135,7 +135,7 @@ pub(super) fn list_reassignments(
 
 pub(super) fn describe_acls(
     _: &DescribeAclsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeAclsResponse> {
     check.require(Describe.cluster(), |code| {
         DescribeAclsResponse::default().with_error_code(code)
@@ -144,7 +144,7 @@ pub(super) fn describe_acls(
 
 pub(super) fn create_acls(
     request: &CreateAclsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<CreateAclsResponse> {
     check.require(Alter.cluster(), |code| {
         let result = AclCreationResult::default().with_error_code(code);
@@ -154,7 +154,7 @@ pub(super) fn create_acls(
 
 pub(super) fn delete_acls(
     request: &DeleteAclsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DeleteAclsResponse> {
     check.require(Alter.cluster(), |code| {
         let result = DeleteAclsFilterResult::default().with_error_code(code);
@@ -164,7 +164,7 @@ pub(super) fn delete_acls(
 
 pub(super) fn describe_credentials(
     request: &DescribeUserScramCredentialsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeUserScramCredentialsResponse> {
     check.require(Describe.cluster(), |code| {
         let result = DescribeUserScramCredentialsResult::default().with_error_code(code);
@@ -176,7 +176,7 @@ pub(super) fn describe_credentials(
 
 pub(super) fn alter_credentials(
     request: &AlterUserScramCredentialsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<AlterUserScramCredentialsResponse> {
     check.require(Alter.cluster(), |code| {
         let deleted = request.deletions.iter().map(|deletion| &deletion.name);
@@ -193,7 +193,7 @@ pub(super) fn alter_credentials(
 
 pub(super) fn describe_quotas(
     _: &DescribeClientQuotasRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeClientQuotasResponse> {
     check.require(DescribeConfigs.cluster(), |code| {
         DescribeClientQuotasResponse::default()
@@ -204,7 +204,7 @@ pub(super) fn describe_quotas(
 
 pub(super) fn alter_quotas(
     request: &AlterClientQuotasRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<AlterClientQuotasResponse> {
     check.require(AlterConfigs.cluster(), |_| {
         quota_errors(request, ResponseError::ClusterAuthorizationFailed, None)

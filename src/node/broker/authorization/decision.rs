@@ -49,11 +49,11 @@ impl<R: Default + 'static> Decision<R> {
             *results(&mut response) = errors;
             return Self::Refuse(response);
         }
-        Self::allow().then(move |response| results(response).extend(errors))
+        Self::allow().amend(move |response| results(response).extend(errors))
     }
 
     /// Adds a change to the response of the handler, if that runs.
-    pub(super) fn then(mut self, change: impl FnOnce(&mut R) + Send + 'static) -> Self {
+    pub(super) fn amend(mut self, change: impl FnOnce(&mut R) + Send + 'static) -> Self {
         if let Self::Allow(Amendment(changes)) = &mut self {
             changes.push(Box::new(change));
         }
@@ -80,4 +80,20 @@ impl<R: Default + 'static> Decision<R> {
             }
         }
     }
+}
+
+/// Removes the parts of a request for which `error_of` returns an error code. Returns their results, in the order of the
+/// request.
+pub(super) fn take_failed<T, E>(
+    parts: &mut Vec<T>,
+    error_of: impl Fn(&T) -> Option<i16>,
+    result_of: impl Fn(&T, i16) -> E,
+) -> Vec<E> {
+    let mut results = Vec::new();
+    parts.retain(|part| {
+        let error = error_of(part);
+        results.extend(error.map(|code| result_of(part, code)));
+        error.is_none()
+    });
+    results
 }

@@ -15,14 +15,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::messages::{consumer_group_describe_response, describe_groups_response};
 use kafka_protocol::protocol::StrBytes;
 
-use super::check::{GROUP_DENIED, TOPIC_DENIED};
-use super::{Check, Decision};
+use super::request_check::{GROUP_DENIED, TOPIC_DENIED};
+use super::{Decision, RequestCheck};
 use crate::broker::handlers::find_coordinator::{GROUP, TRANSACTION};
 use crate::coordinator::find::{self, BATCHED};
 
 pub(super) fn find_coordinator(
     request: &mut FindCoordinatorRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<FindCoordinatorResponse> {
     let (action, error): (fn(&StrBytes) -> Action<'_>, _) = match request.key_type {
         GROUP => (
@@ -52,25 +52,37 @@ pub(super) fn find_coordinator(
     })
 }
 
-pub(super) fn join(request: &JoinGroupRequest, check: &Check) -> Decision<JoinGroupResponse> {
+pub(super) fn join(
+    request: &JoinGroupRequest,
+    check: &RequestCheck,
+) -> Decision<JoinGroupResponse> {
     check.require(Read.group(&request.group_id), |code| {
         JoinGroupResponse::default().with_error_code(code)
     })
 }
 
-pub(super) fn sync(request: &SyncGroupRequest, check: &Check) -> Decision<SyncGroupResponse> {
+pub(super) fn sync(
+    request: &SyncGroupRequest,
+    check: &RequestCheck,
+) -> Decision<SyncGroupResponse> {
     check.require(Read.group(&request.group_id), |code| {
         SyncGroupResponse::default().with_error_code(code)
     })
 }
 
-pub(super) fn heartbeat(request: &HeartbeatRequest, check: &Check) -> Decision<HeartbeatResponse> {
+pub(super) fn heartbeat(
+    request: &HeartbeatRequest,
+    check: &RequestCheck,
+) -> Decision<HeartbeatResponse> {
     check.require(Read.group(&request.group_id), |code| {
         HeartbeatResponse::default().with_error_code(code)
     })
 }
 
-pub(super) fn leave(request: &LeaveGroupRequest, check: &Check) -> Decision<LeaveGroupResponse> {
+pub(super) fn leave(
+    request: &LeaveGroupRequest,
+    check: &RequestCheck,
+) -> Decision<LeaveGroupResponse> {
     check.require(Read.group(&request.group_id), |code| {
         LeaveGroupResponse::default().with_error_code(code)
     })
@@ -79,16 +91,16 @@ pub(super) fn leave(request: &LeaveGroupRequest, check: &Check) -> Decision<Leav
 /// The coordinator applies the ACLs to the topics that a regular expression matches, because those change later.
 pub(super) fn consumer_heartbeat(
     request: &ConsumerGroupHeartbeatRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ConsumerGroupHeartbeatResponse> {
     let refuse =
         |code| Decision::Refuse(ConsumerGroupHeartbeatResponse::default().with_error_code(code));
-    if check.denies(Read.group(&request.group_id)) {
+    if check.denies_and_reports(Read.group(&request.group_id)) {
         return refuse(GROUP_DENIED);
     }
     let topics = request.subscribed_topic_names.iter().flatten();
     match topics
-        .filter(|topic| check.denies(Describe.topic(topic)))
+        .filter(|topic| check.denies_and_reports(Describe.topic(topic)))
         .count()
     {
         0 => Decision::allow(),
@@ -98,7 +110,7 @@ pub(super) fn consumer_heartbeat(
 
 pub(super) fn describe(
     request: &mut DescribeGroupsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeGroupsResponse> {
     let denied = check.take_denied(&mut request.groups, |group| Describe.group(group));
     let errors = denied.into_iter().map(|group| {
@@ -110,7 +122,7 @@ pub(super) fn describe(
     Decision::<DescribeGroupsResponse>::partial(&request.groups, errors.collect(), |response| {
         &mut response.groups
     })
-    .then(move |response| {
+    .amend(move |response| {
         for group in &mut response.groups {
             check.restrict(
                 &mut group.authorized_operations,
@@ -124,7 +136,7 @@ pub(super) fn describe(
 /// The assignments name topics, so the client must also be allowed to describe those.
 pub(super) fn describe_consumer_groups(
     request: &mut ConsumerGroupDescribeRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ConsumerGroupDescribeResponse> {
     let failed = |group, code| {
         consumer_group_describe_response::DescribedGroup::default()
@@ -139,7 +151,7 @@ pub(super) fn describe_consumer_groups(
         errors.collect(),
         |response| &mut response.groups,
     )
-    .then(move |response| {
+    .amend(move |response| {
         for group in &mut response.groups {
             check.restrict(
                 &mut group.authorized_operations,
@@ -151,7 +163,7 @@ pub(super) fn describe_consumer_groups(
                 .iter()
                 .flat_map(|member| [&member.assignment, &member.target_assignment])
                 .flat_map(|assignment| &assignment.topic_partitions)
-                .any(|topic| check.denies(Describe.topic(&topic.topic_name)));
+                .any(|topic| check.denies_and_reports(Describe.topic(&topic.topic_name)));
             if has_denied_topic {
                 *group = failed(group.group_id.clone(), TOPIC_DENIED);
             }
@@ -159,12 +171,12 @@ pub(super) fn describe_consumer_groups(
     })
 }
 
-pub(super) fn list(_: &ListGroupsRequest, check: &Check) -> Decision<ListGroupsResponse> {
+pub(super) fn list(_: &ListGroupsRequest, check: &RequestCheck) -> Decision<ListGroupsResponse> {
     if check.allows(Describe.cluster()) {
         return Decision::allow();
     }
     let check = check.clone();
-    Decision::allow().then(move |response: &mut ListGroupsResponse| {
+    Decision::allow().amend(move |response: &mut ListGroupsResponse| {
         response
             .groups
             .retain(|group| check.allows(Describe.group(&group.group_id)));
@@ -173,7 +185,7 @@ pub(super) fn list(_: &ListGroupsRequest, check: &Check) -> Decision<ListGroupsR
 
 pub(super) fn delete(
     request: &mut DeleteGroupsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DeleteGroupsResponse> {
     let denied = check.take_denied(&mut request.groups_names, |group| Delete.group(group));
     let errors = denied.into_iter().map(|group| {

@@ -8,13 +8,13 @@
 //! A rule removes the denied topics or groups from a request. Its amendment adds their errors to the response, and hides
 //! what the client may not describe. The rules are those of Kafka 4, and `compat/run differential` compares them.
 
-mod check;
 mod cluster;
 mod configs;
 mod decision;
 mod groups;
 mod offsets;
 mod records;
+mod request_check;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -23,9 +23,9 @@ mod transactions;
 use kafka_protocol::messages::{self, ApiKey, RequestKind, ResponseKind};
 use kafka_protocol::protocol::Request;
 
-use self::check::Check;
-pub(super) use self::check::Requester;
 pub(super) use self::decision::{Amendment, Decision};
+use self::request_check::RequestCheck;
+pub(super) use self::request_check::Requester;
 
 /// Everyone may use these APIs.
 const OPEN_APIS: [ApiKey; 6] = [
@@ -41,7 +41,7 @@ pub(super) trait Authorize {
     type Response;
 
     /// Removes the denied parts of the request, and says how to respond.
-    fn authorize(&mut self, check: &Check) -> Decision<Self::Response>;
+    fn authorize(&mut self, check: &RequestCheck) -> Decision<Self::Response>;
 }
 
 /// Whether the response to a request of this API depends on the ACLs.
@@ -55,7 +55,7 @@ macro_rules! rules {
         $(impl Authorize for messages::$request {
             type Response = <Self as Request>::Response;
 
-            fn authorize(&mut self, check: &Check) -> Decision<Self::Response> {
+            fn authorize(&mut self, check: &RequestCheck) -> Decision<Self::Response> {
                 $rule(self, check)
             }
         })*
@@ -64,7 +64,7 @@ macro_rules! rules {
             type Response = ResponseKind;
 
             /// Panics for an API that has neither a rule nor a place in [`OPEN_APIS`]. A test finds such an API.
-            fn authorize(&mut self, check: &Check) -> Decision<ResponseKind> {
+            fn authorize(&mut self, check: &RequestCheck) -> Decision<ResponseKind> {
                 match self {
                     $(Self::$api(request) => request.authorize(check).widen(|response| match response {
                         ResponseKind::$api(response) => Some(response),

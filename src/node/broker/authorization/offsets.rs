@@ -1,6 +1,7 @@
 //! The rules of the APIs for the offsets of consumer groups.
 
 use chronik_model::acl::Operation::{Delete, Describe, Read, Write};
+use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -14,6 +15,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions,
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
+use kafka_protocol::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
 use kafka_protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
@@ -22,8 +24,9 @@ use kafka_protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::check::{GROUP_DENIED, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
-use super::{Check, Decision};
+use super::decision::take_failed;
+use super::request_check::{GROUP_DENIED, TOPIC_DENIED};
+use super::{Decision, RequestCheck};
 
 /// The first version of OffsetFetch with an error for the whole group.
 const GROUP_ERROR: i16 = 2;
@@ -32,71 +35,68 @@ const BATCHED_FETCH: i16 = 8;
 
 pub(super) fn commit(
     request: &mut OffsetCommitRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<OffsetCommitResponse> {
-    let topics = &mut request.topics;
-    let (denied, code) = if check.denies(Read.group(&request.group_id)) {
-        (std::mem::take(topics), GROUP_DENIED)
-    } else {
-        (
-            check.take_denied(topics, |topic| Read.topic(&topic.name)),
-            TOPIC_DENIED,
-        )
-    };
-    let errors = denied.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|partition| {
-            OffsetCommitResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code)
-        });
-        OffsetCommitResponseTopic::default()
-            .with_partitions(partitions.collect())
-            .with_name(topic.name)
-    });
-    let response = OffsetCommitResponse::default().with_topics(errors.collect());
-    if topics.is_empty() {
-        return Decision::Refuse(response);
+    let group_error = check.report_if_denied(Read.group(&request.group_id));
+    let errors = take_failed(
+        &mut request.topics,
+        |topic| group_error.or_else(|| check.report_if_denied(Read.topic(&topic.name))),
+        failed_commit,
+    );
+    if request.topics.is_empty() {
+        return Decision::Refuse(OffsetCommitResponse::default().with_topics(errors));
     }
-    Decision::partial(topics, response.topics, |response| &mut response.topics)
+    Decision::partial(&request.topics, errors, |response| &mut response.topics)
+}
+
+fn failed_commit(topic: &OffsetCommitRequestTopic, code: i16) -> OffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(|partition| {
+        OffsetCommitResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(code)
+    });
+    OffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
 }
 
 pub(super) fn commit_in_transaction(
     request: &mut TxnOffsetCommitRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<TxnOffsetCommitResponse> {
-    let topics = &mut request.topics;
-    let (denied, code) = if check.denies(Write.transactional_id(&request.transactional_id)) {
-        (std::mem::take(topics), TRANSACTIONAL_ID_DENIED)
-    } else if check.denies(Read.group(&request.group_id)) {
-        (std::mem::take(topics), GROUP_DENIED)
-    } else {
-        (
-            check.take_denied(topics, |topic| Read.topic(&topic.name)),
-            TOPIC_DENIED,
-        )
-    };
-    let errors = denied.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|partition| {
-            TxnOffsetCommitResponsePartition::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code)
-        });
-        TxnOffsetCommitResponseTopic::default()
-            .with_partitions(partitions.collect())
-            .with_name(topic.name)
-    });
-    let response = TxnOffsetCommitResponse::default().with_topics(errors.collect());
+    let request_error = check
+        .report_if_denied(Write.transactional_id(&request.transactional_id))
+        .or_else(|| check.report_if_denied(Read.group(&request.group_id)));
+    let errors = take_failed(
+        &mut request.topics,
+        |topic| request_error.or_else(|| check.report_if_denied(Read.topic(&topic.name))),
+        failed_commit_in_transaction,
+    );
     // Even without a topic, the handler would change the transaction.
-    if topics.is_empty() {
-        return Decision::Refuse(response);
+    if request.topics.is_empty() {
+        return Decision::Refuse(TxnOffsetCommitResponse::default().with_topics(errors));
     }
-    Decision::partial(topics, response.topics, |response| &mut response.topics)
+    Decision::partial(&request.topics, errors, |response| &mut response.topics)
+}
+
+fn failed_commit_in_transaction(
+    topic: &TxnOffsetCommitRequestTopic,
+    code: i16,
+) -> TxnOffsetCommitResponseTopic {
+    let partitions = topic.partitions.iter().map(|partition| {
+        TxnOffsetCommitResponsePartition::default()
+            .with_partition_index(partition.partition_index)
+            .with_error_code(code)
+    });
+    TxnOffsetCommitResponseTopic::default()
+        .with_name(topic.name.clone())
+        .with_partitions(partitions.collect())
 }
 
 /// A request for all offsets of a group lists the topics that the client may describe, and is no denial.
 pub(super) fn fetch(
     request: &mut OffsetFetchRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<OffsetFetchResponse> {
     if check.version < BATCHED_FETCH {
         return fetch_one_group(request, check);
@@ -127,7 +127,7 @@ pub(super) fn fetch(
     Decision::<OffsetFetchResponse>::partial(&request.groups, errors.collect(), |response| {
         &mut response.groups
     })
-    .then(move |response| {
+    .amend(move |response| {
         for group in response
             .groups
             .iter_mut()
@@ -145,9 +145,9 @@ pub(super) fn fetch(
 
 fn fetch_one_group(
     request: &mut OffsetFetchRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<OffsetFetchResponse> {
-    if check.denies(Describe.group(&request.group_id)) {
+    if check.denies_and_reports(Describe.group(&request.group_id)) {
         let response = OffsetFetchResponse::default();
         return Decision::Refuse(if check.version < GROUP_ERROR {
             let topics = request.topics.iter().flatten();
@@ -164,7 +164,7 @@ fn fetch_one_group(
     let denied =
         topics.map(|topics| check.take_denied(topics, |topic| Describe.topic(&topic.name)));
     let check = check.clone();
-    Decision::allow().then(move |response: &mut OffsetFetchResponse| {
+    Decision::allow().amend(move |response: &mut OffsetFetchResponse| {
         response
             .topics
             .retain(|topic| check.allows(Describe.topic(&topic.name)));
@@ -205,9 +205,9 @@ fn denied_batched_topic(topic: &OffsetFetchRequestTopics) -> OffsetFetchResponse
 
 pub(super) fn delete(
     request: &mut OffsetDeleteRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<OffsetDeleteResponse> {
-    if check.denies(Delete.group(&request.group_id)) {
+    if check.denies_and_reports(Delete.group(&request.group_id)) {
         return Decision::Refuse(OffsetDeleteResponse::default().with_error_code(GROUP_DENIED));
     }
     let denied = check.take_denied(&mut request.topics, |topic| Read.topic(&topic.name));
@@ -221,7 +221,7 @@ pub(super) fn delete(
             .with_partitions(partitions.collect())
             .with_name(topic.name)
     });
-    Decision::allow().then(move |response: &mut OffsetDeleteResponse| {
+    Decision::allow().amend(move |response: &mut OffsetDeleteResponse| {
         if response.error_code == 0 {
             response.topics.extend(errors);
         }

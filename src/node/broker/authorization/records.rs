@@ -17,6 +17,7 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::offset_for_leader_epoch_response::{
     EpochEndOffset, OffsetForLeaderTopicResult,
 };
+use kafka_protocol::messages::produce_request::TopicProduceData;
 use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use kafka_protocol::messages::{
     DeleteRecordsRequest, DeleteRecordsResponse, DescribeProducersRequest,
@@ -25,39 +26,43 @@ use kafka_protocol::messages::{
     ProduceResponse,
 };
 
-use super::check::{TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
-use super::{Check, Decision};
+use super::decision::take_failed;
+use super::request_check::{TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
+use super::{Decision, RequestCheck};
 
 /// The first version of Fetch that identifies topics by id.
 const FETCH_BY_ID: i16 = 13;
 
-pub(super) fn produce(request: &mut ProduceRequest, check: &Check) -> Decision<ProduceResponse> {
+pub(super) fn produce(
+    request: &mut ProduceRequest,
+    check: &RequestCheck,
+) -> Decision<ProduceResponse> {
     let is_transaction_denied = has_transactional_batch(request)
         && request
             .transactional_id
             .as_ref()
-            .is_none_or(|id| check.denies(Write.transactional_id(id)));
-    let topics = &mut request.topic_data;
-    let (denied, code) = if is_transaction_denied {
-        (std::mem::take(topics), TRANSACTIONAL_ID_DENIED)
-    } else {
-        (
-            check.take_denied(topics, |topic| Write.topic(&topic.name)),
-            TOPIC_DENIED,
-        )
-    };
-    let errors = denied.into_iter().map(|topic| {
-        let partitions = topic.partition_data.iter().map(|partition| {
-            PartitionProduceResponse::default()
-                .with_index(partition.index)
-                .with_error_code(code)
-                .with_base_offset(-1)
-        });
-        TopicProduceResponse::default()
-            .with_partition_responses(partitions.collect())
-            .with_name(topic.name)
+            .is_none_or(|id| check.denies_and_reports(Write.transactional_id(id)));
+    let transaction_error = is_transaction_denied.then_some(TRANSACTIONAL_ID_DENIED);
+    let errors = take_failed(
+        &mut request.topic_data,
+        |topic| transaction_error.or_else(|| check.report_if_denied(Write.topic(&topic.name))),
+        failed_produce,
+    );
+    Decision::partial(&request.topic_data, errors, |response| {
+        &mut response.responses
+    })
+}
+
+fn failed_produce(topic: &TopicProduceData, code: i16) -> TopicProduceResponse {
+    let partitions = topic.partition_data.iter().map(|partition| {
+        PartitionProduceResponse::default()
+            .with_index(partition.index)
+            .with_error_code(code)
+            .with_base_offset(-1)
     });
-    Decision::partial(topics, errors.collect(), |response| &mut response.responses)
+    TopicProduceResponse::default()
+        .with_name(topic.name.clone())
+        .with_partition_responses(partitions.collect())
 }
 
 /// Without such a batch, the transactional id of a request has no effect.
@@ -70,24 +75,23 @@ fn has_transactional_batch(request: &ProduceRequest) -> bool {
         .any(|header| header.is_transactional())
 }
 
-pub(super) fn fetch(request: &mut FetchRequest, check: &Check) -> Decision<FetchResponse> {
-    let mut errors = Vec::new();
-    request.topics.retain(|topic| {
-        let error = fetch_error(topic, check);
-        errors.extend(error.map(|code| failed_fetch(topic, code)));
-        error.is_none()
-    });
+pub(super) fn fetch(request: &mut FetchRequest, check: &RequestCheck) -> Decision<FetchResponse> {
+    let errors = take_failed(
+        &mut request.topics,
+        |topic| fetch_error(topic, check),
+        failed_fetch,
+    );
     Decision::partial(&request.topics, errors, |response| &mut response.responses)
 }
 
 /// An unknown id does not reach the handler, because the topic may exist by then.
-fn fetch_error(topic: &FetchTopic, check: &Check) -> Option<i16> {
+fn fetch_error(topic: &FetchTopic, check: &RequestCheck) -> Option<i16> {
     let name = match check.image.topic_by_id(TopicId(topic.topic_id)) {
         _ if check.version < FETCH_BY_ID => topic.topic.as_str(),
         Some(known) => &known.name,
         None => return Some(ResponseError::UnknownTopicId.code()),
     };
-    check.denies(Read.topic(name)).then_some(TOPIC_DENIED)
+    check.report_if_denied(Read.topic(name))
 }
 
 fn failed_fetch(topic: &FetchTopic, code: i16) -> FetchableTopicResponse {
@@ -106,7 +110,7 @@ fn failed_fetch(topic: &FetchTopic, code: i16) -> FetchableTopicResponse {
 
 pub(super) fn list_offsets(
     request: &mut ListOffsetsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ListOffsetsResponse> {
     let denied = check.take_denied(&mut request.topics, |topic| Describe.topic(&topic.name));
     let errors = denied.into_iter().map(|topic| {
@@ -126,7 +130,7 @@ pub(super) fn list_offsets(
 
 pub(super) fn offset_for_leader_epoch(
     request: &mut OffsetForLeaderEpochRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<OffsetForLeaderEpochResponse> {
     if check.allows(ClusterAction.cluster()) {
         return Decision::allow();
@@ -149,7 +153,7 @@ pub(super) fn offset_for_leader_epoch(
 
 pub(super) fn delete_records(
     request: &mut DeleteRecordsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DeleteRecordsResponse> {
     let denied = check.take_denied(&mut request.topics, |topic| Delete.topic(&topic.name));
     let errors = denied.into_iter().map(|topic| {
@@ -170,7 +174,7 @@ pub(super) fn delete_records(
 
 pub(super) fn describe_producers(
     request: &mut DescribeProducersRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeProducersResponse> {
     let denied = check.take_denied(&mut request.topics, |topic| Read.topic(&topic.name));
     let errors = denied.into_iter().map(|topic| {

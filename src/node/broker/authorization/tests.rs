@@ -27,8 +27,8 @@ fn requests() -> impl Iterator<Item = Request> {
     })
 }
 
-fn check(client: AclClient, version: i16) -> Check {
-    Check {
+fn check(client: AclClient, version: i16) -> RequestCheck {
+    RequestCheck {
         requester: Requester {
             client,
             is_own_client: true,
@@ -101,6 +101,9 @@ fn only_a_transactional_batch_needs_the_right_for_the_transactional_id() {
         response.responses[0].partition_responses[0].error_code
     };
     let transactional = BatchBuilder::new().producer(1, 0, 0).transactional();
-    assert_eq!(error_of(transactional), check::TRANSACTIONAL_ID_DENIED);
-    assert_eq!(error_of(BatchBuilder::new()), check::TOPIC_DENIED);
+    assert_eq!(
+        error_of(transactional),
+        request_check::TRANSACTIONAL_ID_DENIED
+    );
+    assert_eq!(error_of(BatchBuilder::new()), request_check::TOPIC_DENIED);
 }

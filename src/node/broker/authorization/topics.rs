@@ -18,8 +18,8 @@ use kafka_protocol::messages::{
 };
 use uuid::Uuid;
 
-use super::check::TOPIC_DENIED;
-use super::{Check, Decision};
+use super::request_check::TOPIC_DENIED;
+use super::{Decision, RequestCheck};
 use crate::broker::handlers::text;
 
 /// The first version of Metadata in which the name of a topic may be null.
@@ -28,7 +28,10 @@ const NULL_NAMES: i16 = 12;
 const CREATED_CONFIGS: i16 = 5;
 
 /// A request for all topics lists those that the client may describe, and is no denial.
-pub(super) fn metadata(request: &mut MetadataRequest, check: &Check) -> Decision<MetadataResponse> {
+pub(super) fn metadata(
+    request: &mut MetadataRequest,
+    check: &RequestCheck,
+) -> Decision<MetadataResponse> {
     let creates = check.creates_topics && request.allow_auto_topic_creation;
     let mut errors = Vec::new();
     let mut has_missing_topic = false;
@@ -36,8 +39,8 @@ pub(super) fn metadata(request: &mut MetadataRequest, check: &Check) -> Decision
         topics.retain(|topic| {
             let missing =
                 requested_name(topic).filter(|name| creates && check.image.topic(name).is_none());
-            let is_denied = denies_description(topic, check)
-                || missing.is_some_and(|name| denies_auto_creation(name, check));
+            let is_denied = denies_and_reports_description(topic, check)
+                || missing.is_some_and(|name| denies_and_reports_auto_creation(name, check));
             errors.extend(is_denied.then(|| denied_metadata(topic, check)));
             has_missing_topic |= !is_denied && missing.is_some();
             !is_denied
@@ -48,7 +51,7 @@ pub(super) fn metadata(request: &mut MetadataRequest, check: &Check) -> Decision
     // In version 0, the handler takes an empty list for a request for all topics.
     let is_all_denied = !errors.is_empty() && request.topics.as_ref().is_some_and(Vec::is_empty);
     let check = check.clone();
-    Decision::allow().then(move |response: &mut MetadataResponse| {
+    Decision::allow().amend(move |response: &mut MetadataResponse| {
         response.topics.retain_mut(|topic| {
             let Some(name) = topic.name.as_ref().filter(|name| !name.is_empty()) else {
                 return true;
@@ -66,7 +69,7 @@ pub(super) fn metadata(request: &mut MetadataRequest, check: &Check) -> Decision
 }
 
 /// Without the topic, the client can neither produce nor consume. So this denial is not only about administration.
-fn denies_auto_creation(name: &str, check: &Check) -> bool {
+fn denies_and_reports_auto_creation(name: &str, check: &RequestCheck) -> bool {
     let is_denied = !check.allows(Create.cluster()) && !check.allows(Create.topic(name));
     if is_denied {
         let mut denial = check.rights().denial(Create.topic(name));
@@ -85,7 +88,7 @@ fn requested_name(topic: &MetadataRequestTopic) -> Option<&str> {
         .map(|name| name.as_str())
 }
 
-fn denies_description(topic: &MetadataRequestTopic, check: &Check) -> bool {
+fn denies_and_reports_description(topic: &MetadataRequestTopic, check: &RequestCheck) -> bool {
     let by_id = || {
         Some(
             check
@@ -97,15 +100,15 @@ fn denies_description(topic: &MetadataRequestTopic, check: &Check) -> bool {
     };
     requested_name(topic)
         .or_else(by_id)
-        .is_some_and(|name| check.denies(Describe.topic(name)))
+        .is_some_and(|name| check.denies_and_reports(Describe.topic(name)))
 }
 
-fn denies_creation(name: &str, check: &Check) -> bool {
-    !check.allows(Create.cluster()) && check.denies(Create.topic(name))
+fn denies_and_reports_creation(name: &str, check: &RequestCheck) -> bool {
+    !check.allows(Create.cluster()) && check.denies_and_reports(Create.topic(name))
 }
 
 /// It has neither the id for a name, nor the name for an id.
-fn denied_metadata(topic: &MetadataRequestTopic, check: &Check) -> MetadataResponseTopic {
+fn denied_metadata(topic: &MetadataRequestTopic, check: &RequestCheck) -> MetadataResponseTopic {
     let no_name = || (check.version < NULL_NAMES).then(TopicName::default);
     MetadataResponseTopic::default()
         .with_error_code(TOPIC_DENIED)
@@ -120,7 +123,7 @@ fn denied_metadata(topic: &MetadataRequestTopic, check: &Check) -> MetadataRespo
 /// The handler gets the names of the allowed topics, so that neither its pages nor its cursor reveal another one.
 pub(super) fn describe_topic_partitions(
     request: &mut DescribeTopicPartitionsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeTopicPartitionsResponse> {
     let wants_all = request.topics.is_empty();
     // Earlier pages have had the topics before the cursor.
@@ -155,7 +158,7 @@ pub(super) fn describe_topic_partitions(
         return Decision::Refuse(response);
     }
     let check = check.clone();
-    Decision::allow().then(move |found: &mut DescribeTopicPartitionsResponse| {
+    Decision::allow().amend(move |found: &mut DescribeTopicPartitionsResponse| {
         for topic in &mut found.topics {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             check.restrict(
@@ -180,11 +183,11 @@ fn move_to_next_topic(cursor: &mut Cursor, topics: &mut Vec<TopicRequest>) {
 
 pub(super) fn create_topics(
     request: &mut CreateTopicsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<CreateTopicsResponse> {
     let denied = request
         .topics
-        .extract_if(.., |topic| denies_creation(&topic.name, check));
+        .extract_if(.., |topic| denies_and_reports_creation(&topic.name, check));
     let errors = denied
         .map(|topic| {
             CreatableTopicResult::default()
@@ -197,7 +200,7 @@ pub(super) fn create_topics(
     Decision::<CreateTopicsResponse>::partial(&request.topics, errors, |response| {
         &mut response.topics
     })
-    .then(move |response| {
+    .amend(move |response| {
         for topic in &mut response.topics {
             if check.version >= CREATED_CONFIGS
                 && topic.error_code == 0
@@ -214,7 +217,7 @@ pub(super) fn create_topics(
 
 pub(super) fn delete_topics(
     request: &mut DeleteTopicsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DeleteTopicsResponse> {
     if check.allows(Delete.cluster()) {
         return Decision::allow();
@@ -229,16 +232,18 @@ pub(super) fn delete_topics(
         Some(name) => is_allowed(refuse_deletion_by_name(name, check)),
         None => is_allowed(refuse_deletion_by_id(topic.topic_id, check)),
     });
-    Decision::allow().then(|response: &mut DeleteTopicsResponse| response.responses.extend(errors))
+    Decision::allow().amend(|response: &mut DeleteTopicsResponse| response.responses.extend(errors))
 }
 
 /// A client that may describe a topic may also learn that it does not exist.
-fn refuse_deletion_by_name(name: &TopicName, check: &Check) -> Option<DeletableTopicResult> {
+fn refuse_deletion_by_name(name: &TopicName, check: &RequestCheck) -> Option<DeletableTopicResult> {
     let may_describe = check.allows(Describe.topic(name));
     let code =
         if may_describe && check.image.topic(name).is_none() && !check.allows(Delete.topic(name)) {
             ResponseError::UnknownTopicOrPartition.code()
-        } else if check.denies(Delete.topic(name)) || check.denies(Describe.topic(name)) {
+        } else if check.denies_and_reports(Delete.topic(name))
+            || check.denies_and_reports(Describe.topic(name))
+        {
             TOPIC_DENIED
         } else {
             return None;
@@ -251,7 +256,7 @@ fn refuse_deletion_by_name(name: &TopicName, check: &Check) -> Option<DeletableT
 }
 
 /// An unknown id does not reach the handler, because the topic may exist by then.
-fn refuse_deletion_by_id(id: Uuid, check: &Check) -> Option<DeletableTopicResult> {
+fn refuse_deletion_by_id(id: Uuid, check: &RequestCheck) -> Option<DeletableTopicResult> {
     let result = DeletableTopicResult::default()
         .with_name(None)
         .with_topic_id(id);
@@ -262,13 +267,13 @@ fn refuse_deletion_by_id(id: Uuid, check: &Check) -> Option<DeletableTopicResult
         .allows(Describe.topic(&topic.name))
         .then(|| TopicName(text(&topic.name)));
     check
-        .denies(Delete.topic(&topic.name))
+        .denies_and_reports(Delete.topic(&topic.name))
         .then(|| result.with_name(name).with_error_code(TOPIC_DENIED))
 }
 
 pub(super) fn create_partitions(
     request: &mut CreatePartitionsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<CreatePartitionsResponse> {
     let denied = check.take_denied(&mut request.topics, |topic| Alter.topic(&topic.name));
     let errors = denied.into_iter().map(|topic| {

@@ -19,15 +19,15 @@ use kafka_protocol::messages::{
     WriteTxnMarkersResponse,
 };
 
-use super::check::{CLUSTER_DENIED, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
-use super::{Check, Decision};
+use super::request_check::{CLUSTER_DENIED, TOPIC_DENIED, TRANSACTIONAL_ID_DENIED};
+use super::{Decision, RequestCheck};
 
 /// From this version on, AddPartitionsToTxn is a request between brokers (KIP-890).
 const BETWEEN_BROKERS: i16 = 4;
 
 pub(super) fn init_producer_id(
     request: &InitProducerIdRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<InitProducerIdResponse> {
     let action = match &request.transactional_id {
         Some(id) => Write.transactional_id(id),
@@ -44,7 +44,7 @@ pub(super) fn init_producer_id(
 /// If one topic is denied, no partition is added.
 pub(super) fn add_partitions(
     request: &AddPartitionsToTxnRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<AddPartitionsToTxnResponse> {
     let response = AddPartitionsToTxnResponse::default();
     if check.version >= BETWEEN_BROKERS {
@@ -53,7 +53,9 @@ pub(super) fn add_partitions(
         });
     }
     let topics = &request.v3_and_below_topics;
-    let results = if check.denies(Write.transactional_id(&request.v3_and_below_transactional_id)) {
+    let results = if check
+        .denies_and_reports(Write.transactional_id(&request.v3_and_below_transactional_id))
+    {
         topics
             .iter()
             .map(|topic| failed_topic(topic, |_| TRANSACTIONAL_ID_DENIED))
@@ -64,7 +66,7 @@ pub(super) fn add_partitions(
     {
         topics
             .iter()
-            .map(|topic| topic_beside_denial(topic, check))
+            .map(|topic| fail_topic_of_refused_request(topic, check))
             .collect()
     } else {
         return Decision::allow();
@@ -72,12 +74,12 @@ pub(super) fn add_partitions(
     Decision::Refuse(response.with_results_by_topic_v3_and_below(results))
 }
 
-/// The result of a topic in a request that has a denied one.
-fn topic_beside_denial(
+/// A denied topic gets the authorization error. The partitions of an allowed topic are not attempted, or unknown.
+fn fail_topic_of_refused_request(
     topic: &AddPartitionsToTxnTopic,
-    check: &Check,
+    check: &RequestCheck,
 ) -> AddPartitionsToTxnTopicResult {
-    if check.denies(Write.topic(&topic.name)) {
+    if check.denies_and_reports(Write.topic(&topic.name)) {
         return failed_topic(topic, |_| TOPIC_DENIED);
     }
     let count = check
@@ -109,16 +111,16 @@ fn failed_topic(
 
 pub(super) fn add_offsets(
     request: &AddOffsetsToTxnRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<AddOffsetsToTxnResponse> {
     let response = |code| AddOffsetsToTxnResponse::default().with_error_code(code);
-    if check.denies(Write.transactional_id(&request.transactional_id)) {
+    if check.denies_and_reports(Write.transactional_id(&request.transactional_id)) {
         return Decision::Refuse(response(TRANSACTIONAL_ID_DENIED));
     }
     check.require(Read.group(&request.group_id), response)
 }
 
-pub(super) fn end(request: &EndTxnRequest, check: &Check) -> Decision<EndTxnResponse> {
+pub(super) fn end(request: &EndTxnRequest, check: &RequestCheck) -> Decision<EndTxnResponse> {
     check.require(Write.transactional_id(&request.transactional_id), |code| {
         EndTxnResponse::default().with_error_code(code)
     })
@@ -127,7 +129,7 @@ pub(super) fn end(request: &EndTxnRequest, check: &Check) -> Decision<EndTxnResp
 /// An administrator ends a hanging transaction with this request (KIP-664).
 pub(super) fn write_markers(
     request: &WriteTxnMarkersRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<WriteTxnMarkersResponse> {
     if check.allows(ClusterAction.cluster()) {
         return Decision::allow();
@@ -156,7 +158,7 @@ fn denied_marker(marker: &WritableTxnMarker) -> WritableTxnMarkerResult {
 
 pub(super) fn describe(
     request: &mut DescribeTransactionsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<DescribeTransactionsResponse> {
     let denied = check.take_denied(&mut request.transactional_ids, |id| {
         Describe.transactional_id(id)
@@ -172,7 +174,7 @@ pub(super) fn describe(
         errors.collect(),
         |response| &mut response.transaction_states,
     )
-    .then(move |response| {
+    .amend(move |response| {
         for state in &mut response.transaction_states {
             state
                 .topics
@@ -183,10 +185,10 @@ pub(super) fn describe(
 
 pub(super) fn list(
     _: &ListTransactionsRequest,
-    check: &Check,
+    check: &RequestCheck,
 ) -> Decision<ListTransactionsResponse> {
     let check = check.clone();
-    Decision::allow().then(move |response: &mut ListTransactionsResponse| {
+    Decision::allow().amend(move |response: &mut ListTransactionsResponse| {
         response
             .transaction_states
             .retain(|state| check.allows(Describe.transactional_id(&state.transactional_id)));

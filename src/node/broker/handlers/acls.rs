@@ -2,11 +2,12 @@
 //! SECURITY_DISABLED.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use chronik_model::Limit;
 use chronik_model::acl::{
     Acl, Operation, PatternType, Permission, Principal, ResourcePattern, ResourceType,
 };
+use chronik_model::{Limit, defaults};
 use chronik_ports::report_limit;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -115,9 +116,22 @@ fn require_authorizer(cluster: &Cluster) -> Result<(), ApiError> {
     Err(ApiError::new(ResponseError::SecurityDisabled, message))
 }
 
-async fn store(cluster: &Cluster, acls: Vec<Acl>) -> Result<(), ApiError> {
+/// The ACLs with all committed changes. This also waits for the end of an election, so that the change which follows is
+/// not sent to a leader that is cut off.
+async fn current_acls(cluster: &Cluster) -> Result<Arc<BTreeSet<Acl>>, ApiError> {
     require_authorizer(cluster)?;
-    let known = cluster.image().acls.clone();
+    if !cluster
+        .confirm_metadata_within(defaults::FENCING_TIMEOUT)
+        .await
+    {
+        let message = "this broker reaches no metadata leader";
+        return Err(ApiError::new(ResponseError::RequestTimedOut, message));
+    }
+    Ok(cluster.image().acls.clone())
+}
+
+async fn store(cluster: &Cluster, acls: Vec<Acl>) -> Result<(), ApiError> {
+    let known = current_acls(cluster).await?;
     let added = acls.iter().filter(|acl| !known.contains(acl)).count();
     if added > 0 && known.len() + added > MAX_ACLS {
         report_limit(Limit::Acls(MAX_ACLS));
@@ -132,15 +146,7 @@ async fn remove(
     cluster: &Cluster,
     filters: &[DeleteAclsFilter],
 ) -> Result<Vec<Vec<Acl>>, ApiError> {
-    require_authorizer(cluster)?;
-    if !cluster
-        .confirm_metadata_within(chronik_model::defaults::FENCING_TIMEOUT)
-        .await
-    {
-        let message = "this broker reaches no metadata leader";
-        return Err(ApiError::new(ResponseError::RequestTimedOut, message));
-    }
-    let known = cluster.image().acls.clone();
+    let known = current_acls(cluster).await?;
     let mut removed = Vec::new();
     let mut matches = 0;
     for filter in filters {

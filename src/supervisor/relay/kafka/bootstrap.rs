@@ -7,6 +7,8 @@ use std::io;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use chronik_client::relay_header::RelayHeader;
+use chronik_model::security::Secret;
 use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -28,7 +30,11 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub(super) enum BootstrapTarget {
     /// The node's Kafka port. The bytes pass unchanged, so TLS and SASL end at the node.
-    Node(u16),
+    Node {
+        port: u16,
+        /// For the [`RelayHeader`], because an ACL may name the client's host. `None` if the node expects no header.
+        token: Option<Secret>,
+    },
     /// The connection gets the faults and the recording of the node's relay.
     Relay(Box<ClientRoute>),
 }
@@ -36,7 +42,7 @@ pub(super) enum BootstrapTarget {
 impl BootstrapTarget {
     fn kafka_port(&self) -> u16 {
         match self {
-            Self::Node(port) => *port,
+            Self::Node { port, .. } => *port,
             Self::Relay(route) => route.kafka_port,
         }
     }
@@ -50,7 +56,7 @@ pub(super) async fn forward(
 ) {
     match timeout(NODE_TIMEOUT, first_running(&targets, &ready_ports)).await {
         // The client sees the error too, and reconnects.
-        Ok(BootstrapTarget::Node(port)) => drop(copy(client, *port).await),
+        Ok(BootstrapTarget::Node { port, token }) => drop(copy(client, *port, token.clone()).await),
         Ok(BootstrapTarget::Relay(route)) => {
             connection::relay(client, ClientRoute::clone(route)).await;
         }
@@ -87,9 +93,17 @@ async fn probe(port: u16) -> io::Result<()> {
     node.peek(&mut [0]).await.map(drop)
 }
 
-async fn copy(mut client: TcpStream, port: u16) -> io::Result<()> {
+async fn copy(mut client: TcpStream, port: u16, token: Option<Secret>) -> io::Result<()> {
     let mut node = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
+    if let Some(token) = token {
+        let header = RelayHeader {
+            token,
+            client_address: client.peer_addr()?,
+            admission: None,
+        };
+        header.write(&mut node).await?;
+    }
     copy_bidirectional(&mut client, &mut node).await.map(drop)
 }

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use chronik_client::tls::Transport;
 use chronik_client::{BrokerAddress, BrokerProfile};
-use chronik_model::security::Security;
+use chronik_model::security::{Secret, Security};
 use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId};
 use chronik_platform::open_file_limit;
 use chronik_ports::{
@@ -157,7 +157,10 @@ impl ClientRelays {
             .collect();
         let mut ports = Vec::new();
         if let Some(port) = self.direct_bootstrap_port {
-            let targets = kafka_ports.iter().copied().map(BootstrapTarget::Node);
+            let targets = kafka_ports.iter().map(|port| BootstrapTarget::Node {
+                port: *port,
+                token: self.header_token(),
+            });
             ports.push((bind_loopback(port)?, targets.collect::<Vec<_>>()));
         }
         for listener in &self.listeners {
@@ -182,6 +185,11 @@ impl ClientRelays {
         Ok(tasks.collect())
     }
 
+    /// A node reads a relay's header only if the cluster has some security.
+    fn header_token(&self) -> Option<Secret> {
+        (!self.security.is_off()).then(|| self.security.token.clone())
+    }
+
     fn route(&self, listener: &ClientListener, node: NodeId, kafka_port: u16) -> ClientRoute {
         ClientRoute {
             node,
@@ -189,7 +197,7 @@ impl ClientRelays {
             brokers: self.brokers.clone(),
             listener: listener.clone(),
             transport: Transport::of(&self.security, &listener.security),
-            token: (!self.security.is_off()).then(|| self.security.token.clone()),
+            token: self.header_token(),
             faults: self.faults.clone(),
             late_requests: self.late_requests.clone(),
             recorder: self.recorder(),

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_client::BrokerAddress;
-use chronik_client::relay_header::RelayHeader;
+use chronik_client::relay_header::{RelayAdmission, RelayHeader};
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::acl::Principal;
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
@@ -200,7 +200,7 @@ impl ClientRoute {
     /// Tells the node who the client is.
     async fn introduce(
         &self,
-        client: SocketAddr,
+        client_address: SocketAddr,
         principal: Principal,
         node: &mut TcpStream,
     ) -> io::Result<()> {
@@ -209,9 +209,11 @@ impl ClientRoute {
         };
         let header = RelayHeader {
             token,
-            client,
-            principal,
-            mechanisms: self.listener.security.mechanisms.clone(),
+            client_address,
+            admission: Some(RelayAdmission {
+                principal,
+                mechanisms: self.listener.security.mechanisms.clone(),
+            }),
         };
         header.write(node).await
     }

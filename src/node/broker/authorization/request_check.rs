@@ -13,10 +13,11 @@ use crate::broker::refusal_log::RefusalLog;
 use crate::broker::session::Session;
 use crate::metadata::MetadataImage;
 
-pub(super) const TOPIC_DENIED: i16 = 29;
-pub(super) const GROUP_DENIED: i16 = 30;
-pub(super) const CLUSTER_DENIED: i16 = 31;
-pub(super) const TRANSACTIONAL_ID_DENIED: i16 = 53;
+pub(super) const TOPIC_DENIED: i16 = ResponseError::TopicAuthorizationFailed.code();
+pub(super) const GROUP_DENIED: i16 = ResponseError::GroupAuthorizationFailed.code();
+pub(super) const CLUSTER_DENIED: i16 = ResponseError::ClusterAuthorizationFailed.code();
+pub(super) const TRANSACTIONAL_ID_DENIED: i16 =
+    ResponseError::TransactionalIdAuthorizationFailed.code();
 
 /// A denial of a longer name is not reported.
 const MAX_REPORTED_NAME_BYTES: usize = 1024;
@@ -30,7 +31,7 @@ pub(crate) struct Requester {
 }
 
 #[derive(Clone)]
-pub(crate) struct Check {
+pub(crate) struct RequestCheck {
     pub(super) requester: Requester,
     /// The version of the request.
     pub(super) version: i16,
@@ -50,8 +51,8 @@ impl Requester {
     }
 
     /// Prepares the check of a request, with the ACLs that this node has now.
-    pub(crate) fn check(&self, cx: &HandlerContext, version: i16) -> Check {
-        Check {
+    pub(crate) fn check(&self, cx: &HandlerContext, version: i16) -> RequestCheck {
+        RequestCheck {
             requester: self.clone(),
             version,
             image: cx.cluster.image(),
@@ -61,7 +62,7 @@ impl Requester {
     }
 }
 
-impl Check {
+impl RequestCheck {
     pub(super) fn rights(&self) -> Rights<'_> {
         Rights {
             acls: &self.image.acls,
@@ -75,12 +76,17 @@ impl Check {
     }
 
     /// Whether an action that the request needs is denied. If so, this reports the denial.
-    pub(super) fn denies(&self, action: Action<'_>) -> bool {
+    pub(super) fn denies_and_reports(&self, action: Action<'_>) -> bool {
         if self.allows(action) {
             return false;
         }
         self.report(self.rights().denial(action));
         true
+    }
+
+    /// Like [`Self::denies_and_reports`], but returns the error code of the denial.
+    pub(super) fn report_if_denied(&self, action: Action<'_>) -> Option<i16> {
+        self.denies_and_reports(action).then(|| error_code(action))
     }
 
     pub(super) fn report(&self, denial: Denial) {
@@ -101,10 +107,10 @@ impl Check {
         action: Action<'_>,
         response: impl FnOnce(i16) -> R,
     ) -> Decision<R> {
-        if self.denies(action) {
-            return Decision::Refuse(response(error_code(action)));
+        match self.report_if_denied(action) {
+            Some(code) => Decision::Refuse(response(code)),
+            None => Decision::allow(),
         }
-        Decision::allow()
     }
 
     /// Removes the parts of a request whose action is denied, and returns them.
@@ -114,7 +120,7 @@ impl Check {
         action: impl Fn(&T) -> Action<'_>,
     ) -> Vec<T> {
         parts
-            .extract_if(.., |part| self.denies(action(part)))
+            .extract_if(.., |part| self.denies_and_reports(action(part)))
             .collect()
     }
 
@@ -142,7 +148,7 @@ impl Check {
 }
 
 /// The error for a denied action.
-pub(super) fn error_code(action: Action<'_>) -> i16 {
+fn error_code(action: Action<'_>) -> i16 {
     match action.resource_type {
         ResourceType::Topic => TOPIC_DENIED,
         ResourceType::Group => GROUP_DENIED,

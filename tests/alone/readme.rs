@@ -1,45 +1,116 @@
-//! Types the README from top to bottom, and then the pages that continue it.
+//! Types the commands of the README, the tutorial and the guides. Each page runs from top to bottom, as a new user.
 //!
-//! Each command of a `console` block must succeed, and print the lines that
-//! the README shows. A block after a comment `<!-- not run: REASON -->` is left out.
+//! "Commands in pages are tests" in CONTRIBUTING.md describes the format.
+
+use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
-use crate::support::user::{User, base, describe_output};
-
-const PAGES: [&str; 5] = [
-    include_str!("../../README.md"),
-    include_str!("../../docs/tests.md"),
-    include_str!("../../docs/scenarios.md"),
-    include_str!("../../docs/tools.md"),
-    include_str!("../../docs/search.md"),
-];
+use crate::support::user::{TOO_SLOW, User, base, describe_output};
 
 #[derive(Debug, PartialEq)]
-struct Example<'a> {
-    command: &'a str,
-    output: Vec<&'a str>,
+enum Step<'a> {
+    WriteFile { name: &'a str, text: &'a str },
+    Run { command: &'a str, output: &'a str },
 }
 
-fn examples(text: &str) -> Vec<Example<'_>> {
-    let blocks = Regex::new(r"(?s)(<!-- not run: [^>]+ -->\s*)?```console\n(.*?)```").unwrap();
-    let blocks = blocks
-        .captures_iter(text)
-        .filter(|block| block.get(1).is_none());
-    let mut examples: Vec<Example<'_>> = Vec::new();
-    for line in blocks.flat_map(|block| block.get(2).unwrap().as_str().lines()) {
-        match line.strip_prefix("$ ") {
-            Some(command) => examples.push(Example {
-                command,
-                output: Vec::new(),
+fn pages() -> Vec<PathBuf> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let docs = root.join("docs").read_dir().unwrap();
+    docs.map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
+        .chain([root.join("README.md")])
+        .collect()
+}
+
+fn steps(page: &str) -> Vec<Step<'_>> {
+    let blocks = Regex::new(
+        r"(?s)(?:<!-- (?:(?<skipped>not run)|file): (?<name>[^>]+) -->\s*)?```(?<language>\w*)\n(?<text>.*?)```",
+    )
+    .unwrap();
+    // A backslash continues a command on the next line.
+    let commands = Regex::new(r"(?m)^\$ ((?:.*\\\n)*.*)\n((?:[^$\n].*\n|\n)*)").unwrap();
+    let mut steps = Vec::new();
+    for block in blocks.captures_iter(page) {
+        let text = block.name("text").unwrap().as_str();
+        match block.name("name") {
+            Some(_) if block.name("skipped").is_some() => {}
+            Some(name) => steps.push(Step::WriteFile {
+                name: name.as_str(),
+                text,
             }),
-            None => examples.last_mut().unwrap().output.push(line),
+            None if &block["language"] == "console" => {
+                steps.extend(commands.captures_iter(text).map(|found| {
+                    let (_, [command, output]) = found.extract();
+                    Step::Run { command, output }
+                }));
+            }
+            None => {}
         }
     }
-    examples
+    steps
 }
 
-/// The lines that fit one of the README. Times, addresses and the choice of a node may differ, and `...`
+/// A user who types the commands of one page.
+struct Reader {
+    user: User,
+    port_base: u16,
+    /// The earlier commands that have changed the shell. Each command gets a new shell, so they run again.
+    shell_setup: String,
+}
+
+impl Reader {
+    fn new() -> Self {
+        Self {
+            user: User::new(),
+            port_base: base().parse().unwrap(),
+            shell_setup: String::new(),
+        }
+    }
+
+    /// Tests must not take the usual ports, which a developer's own cluster may have.
+    fn with_own_ports(&self, command: &str) -> String {
+        let base = self.port_base;
+        let page = base + chronik_ports::PAGE_OFFSET;
+        command
+            .replace(
+                "chronik-dev up ",
+                &format!("chronik-dev up --port-base {base} "),
+            )
+            .replace("localhost:9092", &format!("localhost:{base}"))
+            .replace("localhost:9095", &format!("localhost:{page}"))
+    }
+
+    /// Fails with a description if the exit code or the output differs from the page.
+    fn run(&mut self, command: &str, shown: &str) -> Result<(), String> {
+        let script = format!("{}{}", self.shell_setup, self.with_own_ports(command));
+        let run = || self.user.shell(&script).output().unwrap();
+        // As in the other tests, a scenario gets two more tries if the machine was too slow for a verdict.
+        let output = (0..2)
+            .map(|_| run())
+            .find(|output| !describe_output(output).contains(TOO_SLOW))
+            .unwrap_or_else(run);
+        if ["eval ", "export ", "cd "]
+            .iter()
+            .any(|word| command.starts_with(word))
+        {
+            self.shell_setup = script + "\n";
+        }
+        let said = describe_output(&output);
+        let code = command
+            .split_once("# exits with ")
+            .map_or(0, |(_, code)| code.parse().unwrap());
+        if output.status.code() != Some(code) {
+            return Err(format!("{command}: {said}"));
+        }
+        match shown.lines().find(|line| !pattern(line).is_match(&said)) {
+            Some(line) => Err(format!("{command}: no line {line:?} in {said}")),
+            None => Ok(()),
+        }
+    }
+}
+
+/// The lines that fit a line of a page. Times, addresses and the choice of a node may differ, and `...`
 /// stands for any text. All other numbers count.
 fn pattern(shown: &str) -> Regex {
     let escaped = regex::escape(shown.trim()).replace(r"\.\.\.", ".*");
@@ -54,31 +125,27 @@ fn pattern(shown: &str) -> Regex {
 }
 
 #[test]
-fn the_readme_commands_succeed_when_run_from_top_to_bottom() {
+fn the_commands_of_each_page_succeed_when_run_from_top_to_bottom() {
     let _turn = crate::TURN.blocking_lock();
-    let user = User::new();
-    let port = base();
-    let search = format!("localhost:{}", port.parse::<u16>().unwrap() + 3);
-    let examples = PAGES.into_iter().flat_map(examples).collect::<Vec<_>>();
-    assert!(examples.len() > 15, "{examples:?}");
-    for Example { command, output } in examples {
-        let own = command.replace(
-            "chronik-dev up ",
-            &format!("chronik-dev up --port-base {port} "),
-        );
-        let ran = user
-            .shell(&own.replace("localhost:9095", &search))
-            .output()
-            .unwrap();
-        let said = describe_output(&ran);
-        assert!(ran.status.success(), "{command}: {said}");
-        for line in output {
-            assert!(
-                pattern(line).is_match(&said),
-                "{command}: no line {line:?} in {said}"
-            );
-        }
+    let mut commands = 0;
+    let mut failures = Vec::new();
+    for page in pages() {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let mut reader = Reader::new();
+        let result = steps(&text).into_iter().try_for_each(|step| match step {
+            Step::WriteFile { name, text } => {
+                reader.user.file(name, text);
+                Ok(())
+            }
+            Step::Run { command, output } => {
+                commands += 1;
+                reader.run(command, output)
+            }
+        });
+        failures.extend(result.err().map(|why| format!("{}: {why}", page.display())));
     }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    assert!(commands > 100, "only {commands} commands were found");
 }
 
 #[test]

@@ -35,6 +35,7 @@ mod imports;
 mod leader_epochs;
 mod lifecycle;
 mod limits;
+mod links;
 mod listeners;
 mod metadata_purge;
 mod metrics;

@@ -113,7 +113,9 @@ impl Reader {
 /// The lines that fit a line of a page. Times, addresses and the choice of a node may differ, and `...`
 /// stands for any text. All other numbers count.
 fn pattern(shown: &str) -> Regex {
-    let escaped = regex::escape(shown.trim()).replace(r"\.\.\.", ".*");
+    // The width of a column depends on its values.
+    let words: Vec<_> = shown.split_whitespace().map(regex::escape).collect();
+    let escaped = words.join(" +").replace(r"\.\.\.", ".*");
     let figures = Regex::new(r"\d+(\\\.\d+)+(:\d+)?").unwrap();
     let nodes = Regex::new(r"node\\-\d").unwrap();
     let any_figure = figures.replace_all(&escaped, r"[\d.:]+");

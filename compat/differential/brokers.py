@@ -14,8 +14,13 @@ from engines import NEWEST, engine
 
 from .client import HOSTS, PASSWORD
 
-# Records expire only when an operation asks for it, and then at once.
-SETTINGS = ["log.retention.ms=-1", "log.retention.check.interval.ms=100"]
+SETTINGS = [
+    # Records expire only when an operation asks for it, and then at once.
+    "log.retention.ms=-1",
+    "log.retention.check.interval.ms=100",
+    # This check deletes empty groups without offsets, and the two brokers would run it at different times.
+    "offsets.retention.check.interval.ms=86400000",
+]
 KAFKA_SETTINGS = [
     "log.initial.task.delay.ms=0",
     "log.cleaner.backoff.ms=100",

@@ -151,6 +151,30 @@ fn the_commands_of_each_page_succeed_when_run_from_top_to_bottom() {
 }
 
 #[test]
+fn a_page_has_steps_for_its_files_and_commands_but_not_for_skipped_blocks() {
+    let page = "<!-- file: a -->\n```toml\nb\n```\n<!-- not run: slow -->\n```console\n$ c\n```\n\
+        ```console\n$ d \\\n  e\nf\n```\n```text\n$ g\n```";
+    let file = Step::WriteFile {
+        name: "a",
+        text: "b\n",
+    };
+    let command = Step::Run {
+        command: "d \\\n  e",
+        output: "f\n",
+    };
+    assert_eq!(steps(page), [file, command]);
+}
+
+#[test]
+fn a_command_with_another_exit_code_or_output_than_the_page_shows_is_a_failure() {
+    let mut reader = Reader::new();
+    assert!(reader.run("echo a; false # exits with 1", "a\n").is_ok());
+    assert!(reader.run("true # exits with 1", "").is_err());
+    assert!(reader.run("false", "").is_err());
+    assert!(reader.run("echo a", "b\n").is_err());
+}
+
+#[test]
 fn the_readme_check_rejects_command_output_whose_counts_differ_from_the_example() {
     assert!(pattern("1000").is_match("exit Some(0)\n1000\n"));
     assert!(!pattern("1000").is_match("exit Some(0)\n0\n"));

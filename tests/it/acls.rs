@@ -126,7 +126,11 @@ async fn a_super_user_that_has_left_the_file_loses_its_rights_at_the_next_start(
     assert_eq!(first_error(&nodes[0], "orders").await, None);
 
     user.file("chronik.toml", &file);
-    user.expect("chronik-dev up -d", 0, "super.users is no longer set");
+    user.expect(
+        "chronik-dev up -d",
+        0,
+        "applies only until the cluster stops",
+    );
     user.script("chronik-dev down; chronik-dev up -d");
     let denied = Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     assert_eq!(first_error(&nodes[0], "orders").await, denied);

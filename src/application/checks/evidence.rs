@@ -22,8 +22,8 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         traffic, options, ..
     } = recording;
     let unread = traffic.unread_connections;
-    let is_silent =
-        traffic.batches.is_empty() && traffic.fetches.iter().all(|fetch| fetch.records == 0);
+    let is_silent = traffic.batches.iter().all(|batch| batch.was_denied())
+        && traffic.fetches.iter().all(|fetch| fetch.records == 0);
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
         traffic.full_at.map(RunProblem::RecordingFull),
@@ -64,6 +64,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             .saturating_add(RECONNECT_BACKOFF);
     let mut batches = traffic.batches.iter().filter(|batch| {
         during.contains(&batch.ended)
+            && !batch.was_denied()
             && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
     });
     match period.fault {

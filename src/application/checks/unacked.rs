@@ -3,9 +3,6 @@
 //! A client that was killed had no chance to retry. A service may build an output again with other bytes, so for the
 //! output of a rule, the rule decides.
 
-use chronik_client::ErrorCode;
-use chronik_supervisor::traffic::BatchResult;
-
 use super::non_empty;
 use super::problem::ClientProblem;
 use super::producer::{Producer, StoredRecords};
@@ -26,7 +23,7 @@ pub(super) fn check<'a>(
         !producer.was_killed_after(part.batch) && !recording.is_output(&part.batch.partition)
     });
     if recording.options.allowed.contains(&FindingKind::Denied) {
-        absent.retain(|part| !is_denied(&part.batch.result));
+        absent.retain(|part| !part.batch.was_denied());
     }
     let (missing, mut undecided): (Vec<_>, _) = absent
         .into_iter()
@@ -51,12 +48,4 @@ pub(super) fn check<'a>(
         non_empty(missing).map(problem),
         non_empty(undecided).map(ClientProblem::UnackedOrRemoved),
     ]
-}
-
-fn is_denied(result: &BatchResult) -> bool {
-    const DENIALS: [ErrorCode; 2] = [
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-    ];
-    matches!(result, BatchResult::Unacked { error: Some(code), .. } if DENIALS.contains(&ErrorCode(*code)))
 }

@@ -362,11 +362,24 @@ fn an_allowed_denial_excuses_only_the_records_that_were_denied() {
         error: Some(chronik_client::ErrorCode::TOPIC_AUTHORIZATION_FAILED.0),
         digests: vec![b'a'.into()],
     };
-    let strict = run().sent("a", denied);
-    strict.clone().finds(&[Unacked]);
-    let expected = strict.with(|run| run.options.allowed.push(Denied));
+    run().acked("c").sent("a", denied.clone()).finds(&[Unacked]);
+    let allowing = run().with(|run| run.options.allowed.push(Denied));
+    let expected = allowing.clone().acked("c").sent("a", denied.clone());
     expected.clone().finds(&[]);
     expected.failed("b").finds(&[Unacked]);
+
+    // A denied record is no evidence for a PASS.
+    allowing
+        .clone()
+        .sent("a", denied.clone())
+        .finds(&[NoTraffic]);
+    let killed = allowing
+        .acked("c")
+        .after(1)
+        .requests(RunFault::LeaderKill)
+        .fault(KILL);
+    killed.clone().acked("a").finds(&[]);
+    killed.sent("a", denied).finds(&[NoFault]);
 }
 
 #[test]

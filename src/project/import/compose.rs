@@ -195,7 +195,9 @@ impl<'a> Replacement<'a> {
             .security
             .acls
             .extend(classified.script.acls.iter().cloned());
-        setup.security.users.extend(classified.script.users.clone());
+        for user in &classified.script.users {
+            setup.warnings.extend(setup.security.add_scram_user(user));
+        }
         for topic in &classified.script.topics {
             setup.add_topic(topic.clone());
         }

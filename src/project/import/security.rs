@@ -40,10 +40,16 @@ pub struct ImportedSecurity {
     pub(super) listeners: BTreeMap<String, NamedListener>,
     /// The ports that containers dial, if they differ from the main listener.
     container_ports: BTreeMap<u16, ListenerSecurity>,
-    pub(super) users: BTreeMap<String, String>,
+    users: BTreeMap<String, String>,
     registry_users: BTreeMap<String, String>,
     pub(super) has_authorizer: bool,
     pub(super) acls: BTreeSet<Acl>,
+}
+
+#[derive(Debug)]
+pub(super) struct ScramUser {
+    name: String,
+    passwords: Vec<String>,
 }
 
 /// Whether `[security]` takes the place of this setting.
@@ -52,16 +58,25 @@ pub(super) fn is_replaced(name: &str) -> bool {
         && !UNSUPPORTED.iter().any(|word| name.contains(word))
 }
 
-/// The name and the password of the user that a `kafka-configs` command creates. `None` if the command does something
-/// else, or has a value that is computed at run time.
-pub(super) fn added_scram_user(command: &ShellCommand) -> Option<(&str, &str)> {
-    static PASSWORD: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"^SCRAM-SHA-\d+=\[[^\]]*?password=([^\],]+)").expect("the expression is valid")
+/// The user that a `kafka-configs` command creates, with its password for each mechanism. `None` if the command also does
+/// something else, or has a value that is computed at run time.
+pub(super) fn added_scram_user(command: &ShellCommand) -> Option<ScramUser> {
+    static CREDENTIAL: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(
+            r"SCRAM-SHA-\d+=\[(?:iterations=\d+,)?password=([^\],$]+)(?:,iterations=\d+)?\],?",
+        )
+        .expect("the expression is valid")
     });
     let name = command.values(&["--entity-name", "--user"]).next()?;
     let config = command.values(&["--add-config"]).next()?;
-    let (_, [password]) = PASSWORD.captures(config)?.extract();
-    (!name.contains('$') && !password.contains('$')).then_some((name, password))
+    let is_understood = !config.is_empty() && CREDENTIAL.replace_all(config, "").is_empty();
+    (is_understood && !name.contains('$')).then(|| ScramUser {
+        name: name.to_owned(),
+        passwords: CREDENTIAL
+            .captures_iter(config)
+            .map(|found| found[1].to_owned())
+            .collect(),
+    })
 }
 
 impl ImportedSecurity {
@@ -94,6 +109,18 @@ impl ImportedSecurity {
         for (_, [name, password]) in USER.captures_iter(text).map(|found| found.extract()) {
             self.users.insert(name.to_owned(), password.to_owned());
         }
+    }
+
+    /// A user in chronik.toml has one password for all mechanisms. Returns a warning if this user has several.
+    pub(super) fn add_scram_user(&mut self, user: &ScramUser) -> Option<String> {
+        let ScramUser { name, passwords } = user;
+        let kept = self
+            .users
+            .entry(name.clone())
+            .or_insert(passwords.first()?.clone());
+        passwords.iter().any(|password| password != kept).then(|| {
+            format!("user {name} has a password for each mechanism, but chronik.toml can have only one; the first is taken")
+        })
     }
 
     /// Finds the lines `NAME: PASSWORD,ROLE` of the Schema Registry's password file. Returns whether it has a user now.

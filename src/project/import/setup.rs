@@ -349,6 +349,10 @@ impl ImportedSetup {
             Err(ConfigError::Unknown { .. }) if name.starts_with("redpanda.") => {
                 self.not_supported.add(name, "a setting of Redpanda");
             }
+            Err(ConfigError::Unknown { .. }) if name.starts_with("confluent.authorizer.") => {
+                self.not_supported
+                    .add(name, "write Confluent's role bindings as ACLs");
+            }
             Err(ConfigError::Unknown { .. }) => {
                 self.not_needed.add(name, "not a setting of Apache Kafka");
             }
@@ -385,12 +389,12 @@ impl ImportedSetup {
             self.security.main = listeners[0].security.clone();
             self.identity.is_on_localhost = listeners[0].host == "localhost";
         }
-        let best_port = listeners[0].bound_port;
+        let main_port = listeners[0].bound_port;
         // In a cluster without security, a further listener would rule out `--engine kafka`. Its port goes to a node instead.
         let is_further = |listener: &mut Listener<'_>| {
             let is_secured = listener.security != ListenerSecurity::default();
             listener.security != self.security.main
-                || (is_secured && listener.is_local() && listener.bound_port != best_port)
+                || (is_secured && listener.is_local() && listener.bound_port != main_port)
         };
         for other in listeners.extract_if(.., is_further).collect::<Vec<_>>() {
             if let Some(port) = port_of(&other).filter(|_| other.host != DOCKER_HOST) {
@@ -399,7 +403,7 @@ impl ImportedSetup {
         }
         self.ports.extend(listeners.first().and_then(port_of));
         for listener in listeners.iter().filter(|listener| listener.is_local()) {
-            if self.brokers == 1 && listener.bound_port != best_port {
+            if self.brokers == 1 && listener.bound_port != main_port {
                 self.warnings.insert(format!(
                     "port {} closes when one node is killed; to keep it open, move it to `ports` in a table [listeners.NAME]",
                     listener.port

@@ -1,13 +1,13 @@
 //! Finds the topics, ACLs and users that a service creates, and decides whether it does anything else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use chronik_client::admin::NewTopic;
 use chronik_model::acl::Acl;
 use chronik_protocol::topic::check_name;
 
 use super::acls::added_acls;
-use super::security::added_scram_user;
+use super::security::{ScramUser, added_scram_user};
 use super::shell::{ShellCommand, words};
 use super::variables::{Variables, assignment};
 
@@ -60,8 +60,7 @@ const RPK_FLAGS: [&str; 5] = [
 pub(super) struct TopicScript {
     pub topics: Vec<NewTopic>,
     pub acls: Vec<Acl>,
-    /// The passwords of the SCRAM users, by name.
-    pub users: BTreeMap<String, String>,
+    pub users: Vec<ScramUser>,
     /// Whether it also creates topics whose names or settings are computed at run time.
     pub has_unknown_topics: bool,
     /// Whether a creation fails if the topic exists.
@@ -89,8 +88,8 @@ impl TopicScript {
                     Some(acls) => script.acls.extend(acls),
                     None => drop(script.other_programs.insert(command.program.clone())),
                 },
-                "kafka-configs" if let Some((name, password)) = added_scram_user(command) => {
-                    script.users.insert(name.to_owned(), password.to_owned());
+                "kafka-configs" if let Some(user) = added_scram_user(command) => {
+                    script.users.push(user);
                 }
                 "rpk" => script.add_rpk(command),
                 program if WITHOUT_EFFECT.contains(&program) => {}

@@ -85,6 +85,15 @@ impl Features {
 }
 
 impl LaunchRequest {
+    /// The keys of those `stored` settings that a start with this request drops.
+    pub fn dropped_settings(&self, stored: &Settings) -> Vec<&'static str> {
+        Settings::AUTHORIZER_KEYS
+            .into_iter()
+            .filter(|_| self.features.is_from_project_file)
+            .filter(|key| stored.get(key).is_some() && self.settings.get(key).is_none())
+            .collect()
+    }
+
     /// A request with all defaults.
     pub fn new(cluster: ClusterName) -> Self {
         Self {

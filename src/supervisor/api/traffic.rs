@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::ErrorCode;
 use chronik_model::Refusal;
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
@@ -260,6 +261,20 @@ impl SentBatch {
         match self.result {
             BatchResult::Acked { offset } => Some(offset),
             BatchResult::Unacked { .. } => None,
+        }
+    }
+
+    /// Whether an ACL has kept the batch from its partition.
+    pub fn was_denied(&self) -> bool {
+        const DENIALS: [ErrorCode; 2] = [
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        ];
+        match self.result {
+            BatchResult::Unacked { error, .. } => {
+                error.is_some_and(|code| DENIALS.contains(&ErrorCode(code)))
+            }
+            BatchResult::Acked { .. } => false,
         }
     }
 

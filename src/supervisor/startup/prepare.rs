@@ -222,6 +222,10 @@ async fn prepare_spec(
     let mut notices = Vec::new();
     let (mut spec, mut lease) = spec_with_ports(user_dirs, dir, request, &mut notices).await?;
     if request.features.is_from_project_file {
+        let dropped = request.dropped_settings(&spec.settings).into_iter();
+        notices.extend(
+            dropped.map(|key| format!("{key} is not in chronik.toml, so it no longer applies")),
+        );
         spec.settings.reset_authorizer();
     }
     spec.settings.extend(&request.settings);

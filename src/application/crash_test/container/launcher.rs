@@ -76,10 +76,14 @@ impl<'a> ContainerLauncher<'a> {
             .keys()
             .any(|name| name.starts_with("KAFKA_SASL_"));
         if listener.security.has_sasl() && !has_login {
-            variables.extend(
-                spec.security
-                    .listener_variables(&listener.security, "KAFKA"),
-            );
+            let mut login = spec
+                .security
+                .listener_variables(&listener.security, "KAFKA");
+            // The container cannot read the certificates of this machine.
+            login.retain(|(name, _)| {
+                !name.starts_with("KAFKA_SSL_") && !service.environment.contains_key(name)
+            });
+            variables.extend(login);
         }
         Ok(Self {
             service,

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use chronik_model::{ClientListener, ClusterSpec, HostPort, Settings};
+use chronik_model::{ClientListener, ClusterSpec, HostPort};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
@@ -69,7 +69,7 @@ pub(super) async fn attach(
     status.took_ms = status.took_ms.and(Some(millis(began.elapsed())));
     let warnings = not_ready(&status)
         .chain(unmet(request, &status))
-        .chain(removed_authorizer_setting(request))
+        .chain(dropped_settings(request))
         .chain(loss);
     let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
     ready.warnings.extend(warnings);
@@ -212,19 +212,16 @@ fn unmet(request: &LaunchRequest, status: &ClusterStatus) -> Option<String> {
     })
 }
 
-/// Returns a warning if the running cluster has a setting of the authorizer that the next start will drop.
-fn removed_authorizer_setting(request: &LaunchRequest) -> Option<String> {
-    if !request.features.is_from_project_file {
-        return None;
-    }
-    let spec = load_spec(&user_dirs(), &request.cluster).ok()?;
-    let key = Settings::AUTHORIZER_KEYS
+/// Returns a warning for each setting of the running cluster that the next start will drop.
+fn dropped_settings(request: &LaunchRequest) -> Vec<String> {
+    let stored = load_spec(&user_dirs(), &request.cluster).map(|spec| spec.settings);
+    request
+        .dropped_settings(&stored.unwrap_or_default())
         .into_iter()
-        .find(|key| spec.settings.get(key).is_some() && request.settings.get(key).is_none())?;
-    let down = command(request.cluster.as_str(), "down");
-    Some(format!(
-        "{key} is no longer set, but the running cluster still uses it; {down}, then repeat this command"
-    ))
+        .map(|key| {
+            format!("{key} is not in chronik.toml, so it applies only until the cluster stops")
+        })
+        .collect()
 }
 
 /// The settings, links and engine of `request` that the cluster lacks, as options of the command line.

@@ -78,8 +78,8 @@ pub(crate) struct FakeCluster {
     brokers: BTreeMap<i32, JoinSet<()>>,
     muted: Arc<Mutex<Vec<i32>>>,
     unmuted: Arc<Notify>,
-    /// They keep the port of a killed broker. Otherwise a test that runs at the same time could get that port, and with it
-    /// the requests of this test's clients.
+    /// Bound sockets that keep the port of a killed broker. Otherwise a test that runs at the same time could get that
+    /// port, and with it the requests of this test's clients.
     reservations: Vec<TcpSocket>,
 }
 

@@ -1,7 +1,7 @@
 //! The header with which a relay begins its connection to a node, as a load balancer does with the PROXY protocol.
 //!
-//! A node has one Kafka port, and all other listeners are relays. A relay ends TLS, so only the header tells the node who
-//! the client is, and which SASL mechanisms its listener has.
+//! A node has one Kafka port, and all other listeners are relays. Such a relay ends TLS, so only the header tells the
+//! node who the client is, and which SASL mechanisms its listener has. The bootstrap port sends only the client's address.
 //!
 //! ```text
 //! 0xff │ length, 4 bytes │ JSON

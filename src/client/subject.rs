@@ -79,7 +79,7 @@ mod tests {
 
     use super::*;
 
-    /// Java 17 has written the name and the text.
+    /// The DER bytes and the expected text come from Java 17.
     #[test]
     fn a_subject_has_the_same_text_as_in_java() {
         let encoded = "MIG/MQowCAYDVQQMEwF0MQswCQYDVQQFEwIxMjEKMAgGA1UECRMBcjELMAkGA1UEBhMCREUxCjAIBgNVBAgTAXMxCjAIBgNV\

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{FaultPeriod, Traffic};
+use chronik_supervisor::traffic::{FaultPeriod, SentBatch, Traffic};
 use chronik_supervisor::{ClientEffect, ClientFault, DiskFault, Fault};
 
 use super::matching::Matching;
@@ -22,7 +22,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         traffic, options, ..
     } = recording;
     let unread = traffic.unread_connections;
-    let is_silent = traffic.batches.iter().all(|batch| batch.was_denied())
+    let is_silent = traffic.batches.iter().all(SentBatch::was_denied)
         && traffic.fetches.iter().all(|fetch| fetch.records == 0);
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),

@@ -3,7 +3,7 @@
 It needs Linux, a quiet machine, and a release build as $CHRONIK_BIN.
 No figure makes it fail, but a missing record does.
 
-  BUILD='release of 1a2b3c4d'the profile and the commit of $CHRONIK_BIN, which the page names
+  BUILD='release of 1a2b3c4d' the profile and the commit of $CHRONIK_BIN, which the page names
   OTHERS='before=PATH ...'   further binaries of chronik-dev, each with the name of its column
   REVISIONS='HEAD REV ...'   also measures the first build of these commits
   ROUNDS=5                   measurements of each figure
@@ -37,7 +37,7 @@ def cases(binary):
     others = dict(word.split("=", 1) for word in shlex.split(os.environ.get("OTHERS", "")))
     stored_others = [Subject(name, os.path.abspath(path), OUR_SETTINGS) for name, path in others.items()]
     kafka = Subject(f"Kafka {NEWEST}", binary, KAFKA_SETTINGS, engine(NEWEST))
-    ours = [Subject("here", binary, OUR_SETTINGS), *stored_others]
+    ours = [Subject("chronik-dev", binary, OUR_SETTINGS), *stored_others]
     with_kafka = [*ours, kafka]
     temporary = Subject("temporary", binary, [*OUR_SETTINGS, "storage.sync=simulated"])
     both_kinds = [temporary, Subject("stored", binary, OUR_SETTINGS), *stored_others, kafka]

@@ -102,25 +102,28 @@ def isolate_leader(cluster, topic):
 
 
 def killed(subjects, figures):
-    """Four producers with default settings each write a record to all three partitions, wait for the acks, and
-    pause for 10 ms. Then a leader that is not the controller gets SIGKILL. A client's figure is its longest time
-    without an ack, with that pause.
-    `election` is what `chronik-dev kill` reports. The program for kafkajs sends again when that
-    client gives up. Kafka's figures follow from its `broker.session.timeout.ms` of 9 s, so it is not warmed up.
+    """How long does a producer wait when the leader of its partition dies? Four clients write with their default
+    settings. Each writes a record to all three partitions, waits for the acknowledgments, and pauses for 10 ms. Then
+    a leader that is not the controller gets SIGKILL.
+
+    A client's row is its longest time without an acknowledgment, including that pause. The row `election` is the time
+    that `chronik-dev kill` reports. When kafkajs gives up on a record, our program sends the record again. Kafka's
+    figures follow from its `broker.session.timeout.ms` of 9 s, so we do not warm Kafka up for this test.
     """
     measure(subjects, figures, partial(signal_leader, "kill"))
     figures.plotted = list(figures.rows)
 
 
 def isolated(subjects, figures):
-    """The same, but the leader is cut off from the other nodes. Clients still reach it.
-    `stalled` means that the client still waited when the fault was ended after 75 s.
+    """The same four clients write, but the leader is cut off from the other nodes instead of being killed. The clients
+    can still reach it. `stalled` means that the client was still waiting when we healed the network after 75 s.
     """
     measure(subjects, figures, isolate_leader)
 
 
 def paused(subjects, figures):
-    """The same with SIGSTOP, measured once. The leader's connections stay open, so each client waits at least
-    until its own request times out, however soon there is a new leader.
+    """The same four clients write, and the leader is frozen with SIGSTOP. The leader's connections stay open, so each
+    client waits at least until its own request times out, even if there is a new leader much earlier. We measure
+    this only once.
     """
     measure(subjects, figures, partial(signal_leader, "pause"), rounds=1)

@@ -56,9 +56,11 @@ def sample_idle(clusters, figures, partitions):
 
 
 def idle(subjects, figures):
-    """Three nodes without clients, from 20 s after the creation of their topics. CPU time is that of all nodes and the
-    supervisor. Memory is resident memory. The clusters run at the same time. Kafka is not warmed up here, and its
-    memory follows the size of its heap more than the number of partitions.
+    """What does a cluster cost while you do not use it? Three nodes run without clients, and the measurement begins 20
+    s after their topics were created. The CPU time is that of all nodes and the supervisor, and the memory is
+    resident memory.
+
+    Kafka is not warmed up here. Its memory depends more on the size of its heap than on the number of partitions.
     """
     with running(subjects) as clusters:
         for cluster in clusters.values():
@@ -71,8 +73,9 @@ def idle(subjects, figures):
 
 
 def commands(subjects, figures):
-    """`run -- true` starts three nodes, waits until they are ready, and removes them. The elections are those of
-    the metadata leader, in a cluster without clients that has just started or has been idle for 20 s.
+    """How long do the commands take? `run -- true` starts three nodes, waits until they are ready, and removes them.
+    The elections are those of the metadata leader, in a cluster without clients. That cluster has just started,
+    except in the row `idle`, for which it has been idle for 20 s.
     """
     for subject in in_turns(subjects, 3 * ROUNDS):
         with timed(figures, "`run -- true`", subject.name):
@@ -91,9 +94,9 @@ def commands(subjects, figures):
 
 
 def start_after_history(subjects, figures):
-    """`up` after SIGKILL of all nodes. Both clusters have the same topics. One of them has served 20,000 tests before,
-    each with a topic, a group and a transactional producer of its own. The topics were deleted, and the groups and
-    producers have expired.
+    """Does a cluster start more slowly after months of use? We kill all nodes, and measure the next `up`. Both clusters
+    have the same topics, but one of them has served 20,000 tests before. Each of these tests had a topic, a group
+    and a transactional producer of its own. The topics were deleted, and the groups and producers have expired.
     """
     subject = replace(subjects[0], settings=SHORT_EXPIRY)
     with subject.cluster() as new, subject.cluster() as old:
@@ -118,8 +121,8 @@ def processes_with(variable):
 
 
 def many_starts(subjects, figures):
-    """2,000 starts of `run -- true`, eight at a time, with a home and a temporary directory of their own. A failed
-    start fails the benchmark, and so does a process or a file that is left there.
+    """Can a test suite start many clusters in parallel? We run `run -- true` 2,000 times, eight at a time. The
+    benchmark fails if a start fails, or if a process or a file is left behind.
     """
 
     def start(subject, folder):

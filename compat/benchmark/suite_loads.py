@@ -46,9 +46,12 @@ def time_reset(figures, name, cluster):
 
 
 def measure(subjects, figures):
-    """A test creates a topic, sends ten records and waits for each, joins a new group, reads the records, commits,
-    closes its consumer, and deletes the topic. It has a new producer and a new consumer, whose timers have their
-    defaults. All clusters have `group.initial.rebalance.delay.ms=0`.
+    """How long does a typical integration test take? Our test creates a topic, sends ten records and waits for each,
+    joins a new group, reads the records, commits, closes its consumer, and deletes the topic. A bold row is a whole
+    test, and the rows below it are its steps.
+
+    Each test has a new producer and a new consumer with default timers. All clusters have
+    `group.initial.rebalance.delay.ms=0`.
     """
     figures.notes.append(f"Warm-up: {len(KINDS) * WARM_UP_TESTS} tests with each client.")
     with running(subjects) as clusters, ExitStack() as stack:
@@ -65,7 +68,7 @@ def measure(subjects, figures):
 
 def many_partitions(subjects, figures):
     """Java's client creates a topic with 990 partitions and three replicas, and writes one record to each partition.
-    Kafka answers CreateTopics before the partitions exist, so only the second row compares like with like.
+    Kafka answers CreateTopics before the partitions exist, so only the second row is a fair comparison.
     """
 
     def run_topic(figures, name):

@@ -89,12 +89,16 @@ def is_rising(rates):
 
 
 def measure(subjects, figures):
-    """Three nodes, three partitions, records of 1 KiB, `acks=all`, and one long-lived JVM for each cluster's clients.
-    All clusters have relays between their nodes. Only a stored cluster syncs before it acknowledges.
-    One record in flight has `linger.ms=0`. The consumer reads the large batches from the start, without a group.
-    Every record is read back. CPU time is that of the nodes and the relays. Kafka runs as `--engine kafka` starts
-    it, with a heap of 512 MiB and the parallel collector. The floor sends the same bytes over loopback into three
-    files, and back from one, without a broker, relays, checksums or syncs.
+    """How many records a second can Java's client write and read? The cluster has three nodes, the topic has three
+    partitions, and the producer sends records of 1 KiB with `acks=all`. Every record is read back.
+
+    The rows are four loads. The producer runs with its default settings, with large batches, and with one record in
+    flight, which means that it waits for each acknowledgment. The consumer reads the large batches from the start,
+    without a group. The CPU time is that of the nodes and of the relays between them.
+
+    Kafka runs as `--engine kafka` starts it: with the same relays, a heap of 512 MiB and the parallel collector. The
+    column `floor` shows what the machine can do without a broker. It sends the same bytes over loopback into three
+    files, and reads them back from one.
     """
     java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)
     with running(subjects) as clusters, ExitStack() as stack:

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 /// A finding lists this many examples.
@@ -31,6 +32,16 @@ impl Finding {
             message: message.into(),
             details: Vec::new(),
             marks: Vec::new(),
+        }
+    }
+
+    /// The message, followed by the finding's name if `--allow` can accept the finding.
+    pub fn headline(&self) -> String {
+        match self.kind.to_possible_value() {
+            Some(value) if self.severity != Severity::Note => {
+                format!("{} [finding: {}]", self.message, value.get_name())
+            }
+            _ => self.message.clone(),
         }
     }
 
@@ -110,9 +121,7 @@ impl Severity {
 }
 
 /// The values of `--allow` are those that are not skipped. Of equally severe findings, earlier kinds come first.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
-)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum FindingKind {
     Denied,
@@ -160,4 +169,31 @@ pub enum FindingKind {
     DeletedTopic,
     #[value(skip)]
     Undecided,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_headline_names_only_a_finding_that_can_be_allowed() {
+        let headline = |kind| Finding::new(kind, "client", "text").headline();
+        assert_eq!(headline(FindingKind::WeakAcks), "text [finding: weak-acks]");
+        assert_eq!(headline(FindingKind::MissingOutput), "text");
+    }
+
+    #[test]
+    fn the_findings_page_has_a_row_for_each_finding() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/findings.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        // Only serde knows all names. Its error is "unknown variant `x`, expected one of `denied`, ...".
+        let error = serde_json::from_str::<FindingKind>(r#""x""#).unwrap_err();
+        let error = error.to_string();
+        let names: Vec<_> = error.split('`').skip(3).step_by(2).collect();
+        assert!(names.contains(&"missing-output"), "{error}");
+        for name in names {
+            let row = format!("\n| `{name}` |");
+            assert!(page.contains(&row), "docs/findings.md lacks {name}");
+        }
+    }
 }

@@ -119,7 +119,7 @@ impl CrashTestResult {
     pub(crate) fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.is_passed_kill_before_produce() {
-                let why = "commits came before their outputs, but no kill fell into such a gap";
+                let why = "the service has committed offsets before their outputs were acknowledged, but no kill fell between such a commit and its output";
                 result.status = RoundStatus::Missed(why.into());
             }
         }

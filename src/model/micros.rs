@@ -46,9 +46,9 @@ pub fn millis(duration: Duration) -> f64 {
 }
 
 impl fmt::Display for Micros {
-    /// Seconds with six decimals, for example `1.250013s`.
+    /// Seconds with three decimals, for example `1.250s`. Histories keep the microseconds.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:06}s", self.0 / 1_000_000, self.0 % 1_000_000)
+        write!(f, "{:.3}s", self.duration().as_secs_f64())
     }
 }
 
@@ -57,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_event_timestamp_is_displayed_in_seconds_with_six_decimal_places() {
-        assert_eq!(Micros(1_250_013).to_string(), "1.250013s");
+    fn an_event_timestamp_is_displayed_in_seconds_with_three_decimal_places() {
+        assert_eq!(Micros(1_250_013).to_string(), "1.250s");
         assert_eq!(Micros(5).since(Micros(7)), Duration::ZERO);
     }
 }

@@ -1,39 +1,63 @@
 //! The log lines of a node.
+//!
+//! Raft and the storage know a partition only by its `GroupId`, which they log in the field `partition`. The thread
+//! that writes the lines turns that into `partition=orders/0`, or into `log=metadata` for the metadata log. The word
+//! "group" in a line always means a consumer group.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
-use chronik_model::GroupId;
+use chronik_model::TopicId;
+use regex::{Captures, Regex};
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
 
-/// The field that names a Raft group in a line.
-const GROUP_FIELD: &str = " group=";
+use crate::metadata::MetadataImage;
 
-/// The names of this node's partitions, such as `orders/0`, by the text of their group id. Raft and
-/// the storage know only the ids.
-fn partition_names() -> MutexGuard<'static, BTreeMap<String, String>> {
-    static NAMES: Mutex<BTreeMap<String, String>> = Mutex::new(BTreeMap::new());
-    NAMES.lock().unwrap_or_else(PoisonError::into_inner)
+/// Matches the text of a partition's `GroupId`, and captures its topic id and its number. The match includes a slash
+/// before the id, which marks the id as part of a path.
+static PARTITION_ID: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new("/?([0-9a-f]{32})-([0-9]+)").expect("the pattern is valid"));
+
+/// The newest metadata and the one before it. The older one names a topic whose deletion is being logged. After
+/// several quick deletions, a line may keep the id.
+type RecentMetadata = [Option<Arc<MetadataImage>>; 2];
+
+fn recent_metadata() -> MutexGuard<'static, RecentMetadata> {
+    static RECENT: Mutex<RecentMetadata> = Mutex::new([None, None]);
+    RECENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Registers a readable name for the partition with the Raft group id `id`. Log lines then show a name such as
-/// `orders/0` instead of the id.
-pub(crate) fn name_partition(id: GroupId, topic: &str) {
-    partition_names().insert(id.to_string(), format!("{topic}/{}", id.partition));
+/// Makes the log take the names of topics from `image`.
+pub(crate) fn use_topic_names(image: Arc<MetadataImage>) {
+    let mut recent = recent_metadata();
+    if !recent[0]
+        .as_ref()
+        .is_some_and(|newest| Arc::ptr_eq(newest, &image))
+    {
+        recent[1] = recent[0].replace(image);
+    }
 }
 
-/// Removes the partition `id` from the table that logging uses to show partition names in place of Raft group ids.
-pub(crate) fn forget_partition(id: GroupId) {
-    partition_names().remove(&id.to_string());
+fn topic_name(id: TopicId) -> Option<String> {
+    let recent = recent_metadata();
+    let mut images = recent.iter().flatten();
+    let topic = images.find_map(|image| image.topic_by_id(id))?;
+    Some(topic.name.clone())
 }
 
-fn with_partition_name(line: &str) -> Option<String> {
-    let (before, rest) = line.split_once(GROUP_FIELD)?;
-    let (id, after) = rest.split_at(rest.find(char::is_whitespace)?);
-    let name = partition_names().get(id)?.clone();
-    Some([before, GROUP_FIELD, &name, after].concat())
+/// Replaces each partition id in `line` with a name such as `orders/0`. An id stays if `name_of` does not know its
+/// topic, or if it is part of a path.
+fn with_names(line: &str, name_of: impl Fn(TopicId) -> Option<String>) -> String {
+    let line = line.replace(" partition=metadata", " log=metadata");
+    let named = PARTITION_ID.replace_all(&line, |found: &Captures<'_>| {
+        let name = found[1].parse().ok().map(TopicId).and_then(&name_of);
+        match name {
+            Some(name) if !found[0].starts_with('/') => format!("{name}/{}", &found[2]),
+            _ => found[0].to_owned(),
+        }
+    });
+    named.into_owned()
 }
 
 /// Writes to stderr. It gets one whole line at a time.
@@ -41,8 +65,8 @@ struct LogWriter;
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let named = str::from_utf8(line).ok().and_then(with_partition_name);
-        io::stderr().write_all(named.as_ref().map_or(line, String::as_bytes))?;
+        let named = with_names(&String::from_utf8_lossy(line), topic_name);
+        io::stderr().write_all(named.as_bytes())?;
         Ok(line.len())
     }
 
@@ -74,7 +98,7 @@ fn log_filter() -> EnvFilter {
 
 #[cfg(test)]
 mod tests {
-    use chronik_model::TopicId;
+    use chronik_model::GroupId;
     use tracing::{Level, enabled};
 
     use super::*;
@@ -91,13 +115,32 @@ mod tests {
     }
 
     #[test]
-    fn the_logger_replaces_a_raft_group_id_with_the_topic_and_partition() {
+    fn the_logger_replaces_a_partition_id_with_the_topic_and_partition() {
         let id = GroupId::partition(TopicId::random(), 2);
-        let line = format!("INFO elected group={id} term=1\n");
-        name_partition(id, "orders");
-        let named = with_partition_name(&line);
-        assert_eq!(named.unwrap(), "INFO elected group=orders/2 term=1\n");
-        forget_partition(id);
-        assert_eq!(with_partition_name(&line), None);
+        let line = format!("WARN failed partition={id} error=cannot open the log of {id}\n");
+        assert_eq!(
+            with_names(&line, |topic| (topic == id.topic)
+                .then(|| "orders".to_owned())),
+            "WARN failed partition=orders/2 error=cannot open the log of orders/2\n"
+        );
+        assert_eq!(with_names(&line, |_| None), line);
+    }
+
+    #[test]
+    fn the_logger_keeps_a_partition_id_in_a_path() {
+        let id = GroupId::partition(TopicId::random(), 2);
+        let line = format!("WARN failed path=groups/{id}/0.log\n");
+        assert_eq!(with_names(&line, |_| Some("orders".to_owned())), line);
+    }
+
+    #[test]
+    fn the_logger_tells_the_metadata_log_from_a_topic_called_metadata() {
+        let shown = |id: GroupId| {
+            let line = format!("INFO elected partition={id}");
+            with_names(&line, |_| Some("metadata".to_owned()))
+        };
+        assert_eq!(shown(GroupId::METADATA), "INFO elected log=metadata");
+        let partition = GroupId::partition(TopicId::random(), 0);
+        assert_eq!(shown(partition), "INFO elected partition=metadata/0");
     }
 }

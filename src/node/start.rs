@@ -95,7 +95,7 @@ pub(crate) async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<()
     node.cluster.links.announce_shutdown();
     tokio::select! {
         () = leave(&node, request, &mut broker, stop) => {}
-        () = shutdown::wait_for_forced_shutdown(has_parent, request) => tracing::warn!("second stop request: exiting"),
+        () = shutdown::wait_for_forced_shutdown(has_parent, request) => tracing::warn!("received a second request to stop; exiting at once"),
     }
     drop(hold);
     Ok(())
@@ -136,7 +136,7 @@ async fn leave(
         );
         tokio::select! {
             _ = join(transfers, node.cluster.confirm_shutdown()) => {}
-            error = &mut broker => tracing::warn!(error, "the Kafka listeners closed early"),
+            error = &mut broker => tracing::warn!(error, "the Kafka listeners closed before the node had handed over its leaderships"),
         }
         stop.send_replace(true);
         let closed = tokio::time::timeout(Duration::from_secs(1), broker);
@@ -150,18 +150,20 @@ async fn leave(
         ShutdownRequest::Immediate => IMMEDIATE_SHUTDOWN_TIMEOUT,
     };
     if tokio::time::timeout(within, ended).await.is_err() {
-        tracing::warn!("some Raft groups did not stop in time");
+        tracing::warn!("some replicas did not stop in time; the shutdown continues");
     }
     let closed = tokio::time::timeout(within, node.cluster.links.close());
     if closed.await.is_err() {
-        tracing::warn!("the peer connections did not close in time");
+        tracing::warn!(
+            "the connections to the other nodes did not close in time; the shutdown continues"
+        );
     }
     let storage = node.cluster.storage.clone();
     let closed = tokio::task::spawn_blocking(move || storage.close()).await;
     match closed {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!(%error, "the last sync failed"),
-        Err(error) => tracing::error!(%error, "the storage did not close"),
+        Ok(Err(error)) => tracing::error!(%error, "cannot sync the data to disk before stopping"),
+        Err(error) => tracing::error!(%error, "cannot close the data files before stopping"),
     }
     node.cluster.tasks.close();
 }
@@ -342,7 +344,7 @@ async fn start_metadata_group(
     let group = cluster
         .start_group(GroupId::METADATA, members, log, Box::new(applier))
         .await
-        .map_err(|error| FatalError::io("cannot start the metadata group", &error))?;
+        .map_err(|error| FatalError::io("cannot start the replica of the metadata log", &error))?;
     cluster.groups.insert(group);
     Ok(())
 }
@@ -367,14 +369,20 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     let (storage, damage) =
         Storage::open(&spec.data_dir, options).map_err(|error| storage_failed(&error))?;
     for DamagedLog { group, what, kept } in &damage {
-        tracing::error!(%group, what, ?kept, "found a damaged log");
+        tracing::error!(partition = %group, what, kept_records = ?kept, "found a damaged log");
+        // The metadata is not loaded yet, so the topic's name is unknown.
+        let name = if group.is_metadata() {
+            "the cluster's metadata".to_owned()
+        } else {
+            format!("partition {} of topic id {}", group.partition, group.topic)
+        };
         let text = match kept {
             KeptRecords::All => {
-                format!("a file of {group} is damaged; no record is lost")
+                format!("a file of {name} is damaged; no record is lost")
             }
             KeptRecords::Before(offset) => {
                 format!(
-                    "the log of {group} is damaged from offset {offset} on; other replicas, if any, supply the rest"
+                    "the log of {name} is damaged from offset {offset} on; the node copies the rest from another replica, if there is one"
                 )
             }
             KeptRecords::AllBut(gaps) => {
@@ -383,7 +391,7 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
                     .map(|gap| format!("{} to {}", gap.start, gap.end - 1))
                     .collect();
                 format!(
-                    "the only replica of {group} is damaged; the records at offsets {} are lost",
+                    "the only replica of {name} is damaged; the records at offsets {} are lost",
                     gaps.join(", ")
                 )
             }

@@ -25,7 +25,7 @@ fn pages() -> Vec<PathBuf> {
 
 fn steps(page: &str) -> Vec<Step<'_>> {
     let blocks = Regex::new(
-        r"(?s)(?:<!-- (?:(?<skipped>not run)|file): (?<name>[^>]+) -->\s*)?```(?<language>\w*)\n(?<text>.*?)```",
+        r"(?s)(?:<!-- (?:(?<skipped>not run|slow)|file): (?<name>[^>]+) -->\s*)?```(?<language>\w*)\n(?<text>.*?)```",
     )
     .unwrap();
     // A backslash continues a command on the next line.

@@ -249,7 +249,7 @@ fn the_produce_command_splits_messages_into_batches_that_fit_max_message_bytes()
     );
     let message = refused["error"]["message"].as_str().unwrap();
     assert!(message.contains("max.message.bytes = 1000"), "{message}");
-    assert!(message.contains("0 messages acked before it"), "{message}");
+    assert!(message.contains("0 records acked before it"), "{message}");
     let read = user.ok(&["consume", "small", "--from-beginning"]);
     assert_eq!(read.lines().count(), 500);
 }
@@ -265,7 +265,7 @@ fn the_produce_command_delivers_the_input_lines_that_precede_an_oversized_line()
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("line 501 has 1500000 bytes"), "{said}");
-    assert!(said.contains("500 messages acked before it"), "{said}");
+    assert!(said.contains("500 records acked before it"), "{said}");
 }
 
 #[test]

@@ -117,6 +117,15 @@ fn the_election_delay_setting_postpones_failover() {
 }
 
 #[test]
+fn an_explicit_election_delay_wins_over_like_kafka() {
+    let user = User::new();
+    user.up(&["--like", "kafka", "--set", "election.delay.ms=0"]);
+    user.ok(&["topic", "create", "a"]);
+    let killed = user.data(&["kill", "leader:a/0"]);
+    assert!(killed["election_ms"].as_f64().unwrap() < 9000.0, "{killed}");
+}
+
+#[test]
 fn the_until_stdin_closes_flag_stops_the_cluster_on_eof() {
     let user = User::new();
     let mut command = user.command(&["up", "--ephemeral", "--until-stdin-closes", "--json", "-q"]);

@@ -84,7 +84,7 @@ fn the_produce_command_plays_back_the_json_output_of_the_consume_command() {
     user.expect(
         r#"printf '{"value": 1}\nx\n{"value": 3}\n' | chronik-dev produce b --format json"#,
         2,
-        "1 message acked before it",
+        "1 record acked before it",
     );
 }
 

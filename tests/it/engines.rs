@@ -157,7 +157,7 @@ fn a_startup_failure_of_an_external_broker_is_reported_with_its_cause() {
     run(
         &["kafka", "--engine-home", &home],
         5,
-        "is not a home of engine kafka",
+        "is not an installation of engine kafka",
     );
     user.file("kafka_2.13-4.1.1.jar", "");
     run(

@@ -37,7 +37,7 @@ const ORDERS: [(&str, &str); 4] = [
     (
         "node",
         "start shutdown requests http broker transactions consumer_groups coordinator cluster \
-         partition leadership metadata raft link storage retry pacing report logging identity planted_bugs error",
+         logging partition leadership metadata raft link storage retry pacing report identity planted_bugs error",
     ),
 ];
 

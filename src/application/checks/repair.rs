@@ -10,7 +10,7 @@ use super::matching::{Matching, Occurrence};
 use super::problem::Repair;
 use super::stuck::median_interval;
 
-/// Commits that are usually this far apart come from a timer. Auto commit has 5 s by default.
+/// Commits that are usually this far apart may come from auto commit, which has 5 s by default. Slow batches look the same.
 const TIMER_INTERVAL: Duration = Duration::from_secs(3);
 
 /// `None` if the traffic does not show a cause.

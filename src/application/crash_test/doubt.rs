@@ -49,7 +49,7 @@ fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
     let topic = harness.checker.recording.late_output()?;
     let rule = &harness.plan.options.rules[0];
     Some(format!(
-        "the service has also written to {topic}, which may have its dead letters; if so, use --expect '{} -> {topic}|{}'",
+        "the service has also written to {topic}, which may be its dead-letter topic; if so, use --expect '{} -> {topic}|{}'",
         rule.input,
         rule.output_text()
     ))
@@ -117,7 +117,7 @@ pub fn blame_long_ids(report: ApplicationReport) -> ApplicationReport {
     let mut recording = report.recording;
     if let Some(result) = &mut recording.crash_test {
         result.doubt = Some(format!(
-            "no-fault fails with ids of nine digits, and passes with short ids; if your real ids are short, add {SHORT_IDS_OPTION}"
+            "the round no-fault fails with ids of nine digits, and passes with short ids; if your real ids are short, add {SHORT_IDS_OPTION}"
         ));
         for round in &mut result.rounds {
             round.status = RoundStatus::Undecided(round.status.reason().to_owned());

@@ -61,7 +61,7 @@ pub enum CrashTestError {
     RejectedInput(Vec<String>),
     #[error("the test cannot tell which field of the samples for {0} is their id")]
     NoIdField(String),
-    #[error("the service has read the records of {}, but their ids came out nowhere that the test can see", .0.join(" and "))]
+    #[error("the service has read the records of {}, but the test found their ids in no topic or table that it can read", .0.join(" and "))]
     NoOutputFound(Vec<String>),
     #[error("cannot feed the service: {0}")]
     Feed(#[from] chronik_registry::client::EncodeError),

@@ -46,7 +46,9 @@ impl SecondInstance {
         let why = match self {
             Self::Untried | Self::Runs => return None,
             Self::Exits => "exits",
-            Self::DoesNotJoin => "does not join the group, or waits for a lock of the first",
+            Self::DoesNotJoin => {
+                "does not join the group, or waits for a lock that the first instance holds"
+            }
             Self::SharesIds => "has the same transactional.id or group.instance.id",
         };
         Some(format!(

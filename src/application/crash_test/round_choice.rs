@@ -160,10 +160,10 @@ impl ServiceFacts {
             {
                 NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into())
             }
-            Precondition::Step(step) if !has(step) => NotApplicable(format!("the service has no {step} step")),
+            Precondition::Step(step) if !has(step) => NotApplicable(format!("the service sends no {step} requests")),
             Precondition::Commits if !has_committed => NotApplicable("the service commits no offsets".into()),
             Precondition::OwnFeed if self.input == InputKind::Command => {
-                NotTested("only --feed writes such records".into())
+                NotTested("the round needs special input records, which the test can write only with --feed, not with --feed-command".into())
             }
             Precondition::InputSchema if self.input == InputKind::Plain => {
                 NotApplicable("the input has no schema".into())
@@ -177,7 +177,7 @@ impl ServiceFacts {
             Precondition::Dependency => match &self.dependencies {
                 DependencyUse::NoneNamed => NotTested("it needs --dependency".into()),
                 DependencyUse::Bypassed(address) => Missed(format!(
-                    "nothing passed the relay to {address}: does the service use the variable or the first port of --dependency?"
+                    "nothing passed the relay to {address}: the service must take the address from the variable that --dependency names. With --dependency 5433:5432, it must connect to port 5433"
                 )),
                 DependencyUse::Relayed => return None,
             },

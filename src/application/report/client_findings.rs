@@ -9,10 +9,8 @@ use super::format::{describe_time, format_count, format_seconds};
 use crate::checks::problem::{BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice};
 use crate::finding::{Finding, FindingKind, Severity};
 
-const TORN_CAUSE: &str =
-    "an EndTxn request that arrives after its retry ends the next transaction (KAFKA-17754)";
-const TORN_ADVICE: &str =
-    "the client and the brokers both need KIP-890, as in Apache Kafka 4.0 and its Java client";
+const TORN_CAUSE: &str = "a known cause: an EndTxn request arrives after its own retry, and ends the next transaction (KAFKA-17754)";
+const TORN_ADVICE: &str = "to prevent that, the client and the brokers both need KIP-890, as in Apache Kafka 4.0 and its Java client";
 
 pub(super) struct ClientFindings<'a> {
     pub traffic: &'a Traffic,
@@ -44,7 +42,7 @@ impl ClientFindings<'_> {
             ),
             ClientProblem::UnackedOrRemoved(parts) => self.batches(
                 FindingKind::Undecided,
-                "without an ack may be lost, or removed by deletion, retention or compaction",
+                "not acknowledged and not found: either lost, or removed by deletion, retention or compaction",
                 &parts,
             ),
             ClientProblem::LostAfterAck(parts) => self.lost(&parts),
@@ -130,7 +128,7 @@ impl ClientFindings<'_> {
     fn reused_sequence(&self, parts: &[BatchPart<'_>]) -> Finding {
         let what = "acknowledged, but dropped as a repeated sequence number";
         self.batches(FindingKind::Lost, what, parts).detail(
-            "the client gave them the number of a failed send: wait for each send before the next",
+            "the client gave these records the sequence number of an earlier send: wait for the result of each send before you start the next",
         )
     }
 
@@ -153,7 +151,7 @@ impl ClientFindings<'_> {
     fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {
         let records = format_count(all.iter().map(|twice| twice.part.records).sum(), "record");
         let what = if all.iter().all(|twice| twice.part.batch.idempotent) {
-            "written twice: idempotence does not cover a second send; let the client retry instead"
+            "written twice: idempotence covers only the retries of the Kafka client, so do not send a record again yourself"
         } else {
             "written twice by retries: set enable.idempotence=true"
         };
@@ -177,7 +175,7 @@ impl ClientFindings<'_> {
         let message = format!("{} consumed again", format_count(records, "record"));
         self.finding(FindingKind::ConsumedAgain, message)
             .examples(examples)
-            .detail("processing must tolerate this; prefetches count, too")
+            .detail("your processing must tolerate repeated records; the count includes records that the client had only prefetched")
     }
 
     fn skipped(&self, gaps: &[Gap<'_>]) -> Finding {
@@ -194,7 +192,7 @@ impl ClientFindings<'_> {
         let message = format!("group {group} committed past offsets that no member fetched");
         self.finding(FindingKind::SkippedOffsets, message)
             .examples(examples)
-            .detail("see auto.offset.reset, and calls of seek and commit")
+            .detail("check auto.offset.reset, and your calls of seek and commit")
     }
 
     fn stuck(&self, stalls: &[Stall<'_>]) -> Finding {
@@ -231,7 +229,10 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
         ),
         RunProblem::RecordingFull(at) => finding(
             FindingKind::Undecided,
-            &format!("the recording was full at {}", format_seconds(at)),
+            &format!(
+                "the recording of requests was full at {}, so later ones were not checked",
+                format_seconds(at)
+            ),
         )
         .detail("use a new cluster or a shorter run"),
         RunProblem::NoTraffic => finding(
@@ -241,8 +242,9 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
         .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
         RunProblem::NoHit(fault) => finding(
             FindingKind::NoFault,
-            &format!("{fault} did not hit the application while it produced or consumed"),
-        ),
+            &format!("the fault {fault} did not hit the application while it produced or consumed"),
+        )
+        .detail("so this run does not show whether the application survives that fault"),
         RunProblem::CommandFailed { code } => finding(
             FindingKind::CommandFailed,
             &format!("the command exited with code {code}"),

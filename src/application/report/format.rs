@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use chronik_supervisor::traffic::Traffic;
+use chronik_supervisor::{DependencyFault, Fault, ServiceFault};
 
 /// Formats a time as `3.10 s`.
 pub(crate) fn format_seconds(time: Duration) -> String {
@@ -17,14 +18,74 @@ pub(crate) fn describe_time(traffic: &Traffic, at: Duration) -> String {
         .iter()
         .rfind(|fault| fault.began <= at)
         .map(|fault| {
-            let word = if fault.ended.is_some_and(|ended| ended < at) {
+            // A fault of the service has no duration.
+            let is_service_fault = matches!(fault.fault, Fault::Application(_));
+            let word = if is_service_fault || fault.ended.is_some_and(|ended| ended < at) {
                 "after"
             } else {
                 "during"
             };
-            format!(", {word} {}", fault.fault)
+            format!(", {word} {}", describe_fault(&fault.fault))
         });
     format!("at {}{}", format_seconds(at), fault.unwrap_or_default())
+}
+
+/// Describes a fault of the service as a clause, such as `the service was killed`. Other faults keep their names, which
+/// are the commands that inject them.
+pub(crate) fn describe_fault(fault: &Fault) -> String {
+    let Fault::Application(fault) = fault else {
+        return fault.to_string();
+    };
+    let clause = match *fault {
+        ServiceFault::Kill => "the service was killed",
+        ServiceFault::Stop => "the service got SIGTERM",
+        ServiceFault::Exit => "the service exited",
+        ServiceFault::SecondInstance => "a second instance was started",
+        ServiceFault::ExtraMember => "the test joined the consumer group",
+        ServiceFault::Pause => "the service was paused",
+        ServiceFault::Resume => "the service was resumed",
+        ServiceFault::BadInput => "the test wrote a bad input",
+        ServiceFault::ExpiredInput => "the test deleted unread inputs",
+        ServiceFault::Dependency(port, fault) => return describe_dependency_fault(port, fault),
+    };
+    clause.to_owned()
+}
+
+fn describe_dependency_fault(port: u16, fault: DependencyFault) -> String {
+    let server = format!("the dependency (port {port})");
+    let message = |number| {
+        format!(
+            "the {} message to {server} for an input record",
+            ordinal(number)
+        )
+    };
+    match fault {
+        DependencyFault::HoldMessage(number) => format!("{} was held back", message(number)),
+        DependencyFault::HoldResponse(number) => {
+            format!("the response to {} was held back", message(number))
+        }
+        DependencyFault::FailMessage(number) => format!("{} was dropped", message(number)),
+        DependencyFault::LoseResponse(number) => {
+            format!("the response to {} was dropped", message(number))
+        }
+        DependencyFault::RejectStatement => format!("one message to {server} got an error"),
+        DependencyFault::RejectAll => format!("all messages to {server} got errors"),
+        DependencyFault::DeclineTls => format!("the test declined TLS to {server}"),
+        DependencyFault::HoldAll => format!("all messages to {server} were held back"),
+        DependencyFault::Down => format!("{server} was cut off"),
+        DependencyFault::Up => format!("{server} became reachable again"),
+    }
+}
+
+fn ordinal(number: u32) -> String {
+    let suffix = match number % 10 {
+        _ if (11..=13).contains(&(number % 100)) => "th",
+        1 => "st",
+        2 => "nd",
+        3 => "rd",
+        _ => "th",
+    };
+    format!("{number}{suffix}")
 }
 
 /// Formats a number with thousands separators: `12,403`.

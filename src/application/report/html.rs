@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 use crate::Recording;
 use crate::finding::Severity;
-use crate::report::format::{format_seconds, format_thousands};
+use crate::report::format::{describe_fault, format_seconds, format_thousands};
 use crate::report::{ApplicationReport, NOT_VISIBLE, Section};
 
 /// The width of one column of a chart, in units of the `viewBox`.
@@ -54,7 +54,7 @@ pub fn application_html(report: &ApplicationReport) -> String {
                 section.scenario { h2 { "Output of the service" } div.scroll { pre { (lines.join("\n")) } } }
             }
             section.scenario {
-                h2 { "What cannot be seen from outside" }
+                h2 { "What this verdict cannot see" }
                 ul { @for limit in NOT_VISIBLE { li { (limit) } } }
             }
         },
@@ -69,7 +69,7 @@ fn section(section: &Section<'_>) -> Markup {
         dl.environment { @for (label, text) in &section.facts { dt { (label) } dd { (text) } } }
         @for finding in &section.findings {
             div.reasons.fail[finding.severity == Severity::Error] {
-                p { b { (finding.severity.label()) ": " (finding.message) } }
+                p { b { (finding.severity.label()) ": " (finding.headline()) } }
                 @for detail in &finding.details { p { (detail) } }
             }
         }
@@ -214,7 +214,7 @@ fn lag(recording: &Recording, axis: Axis) -> Option<TimelinePart> {
             }
         }
     }
-    bars(("lag, at most", "c1"), *columns.values().max()?, &columns)
+    bars(("highest lag", "c1"), *columns.values().max()?, &columns)
 }
 
 fn described(fault: &FaultPeriod) -> String {
@@ -230,7 +230,7 @@ fn described(fault: &FaultPeriod) -> String {
     let election = fault
         .election
         .map(|took| format!("; new leader after {}", format_seconds(took)));
-    [Some(fault.fault.to_string()), lasted, election]
+    [Some(describe_fault(&fault.fault)), lasted, election]
         .into_iter()
         .flatten()
         .collect()

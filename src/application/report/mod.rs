@@ -28,14 +28,14 @@ use super::round::CrashTestResult;
 const AT_ONCE: Duration = Duration::from_millis(1);
 /// The subject of findings that are about no client and no rule.
 const THIS_RUN: &str = "this run";
-const STUCK_ADVICE: &str = "does the service retry one record for ever, \
-    or has an error ended its poll loop? Does it wait for a full batch? If it waits for a timer, raise --settle";
+const STUCK_ADVICE: &str = "check whether the service retries one record forever, has left its poll loop after an error, \
+    or waits for a full batch; if it only waits for a timer, raise --settle";
 
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [
     "records that expired in a client's buffer before they were sent; only --expect finds those",
     "whether the content of an output is right: a rule compares only ids or an amount",
-    "whether a fetched record was processed: consumed means fetched",
+    "whether a fetched record was processed: in this report, consumed only means fetched",
     "whether the application reported a failed send or an aborted transaction to its caller",
     "the loss of a record if another one in its topic has the same key and value",
     "which of several clients with the same client.id sent a request",
@@ -146,9 +146,12 @@ impl ClientSummary {
         }
         if let Some((ms, fault)) = self.outage_ms.zip(self.outage_fault) {
             let fault = &traffic.faults[fault];
-            let cluster = fault
-                .election
-                .map(|election| format!(" (the cluster needed {})", format_seconds(election)));
+            let cluster = fault.election.map(|election| {
+                format!(
+                    " (the election of a new leader took {})",
+                    format_seconds(election)
+                )
+            });
             let name = traffic
                 .faults
                 .iter()
@@ -313,7 +316,8 @@ impl ApplicationReport {
             }
             facts.extend(test.doubt.clone().map(|doubt| ("doubt", doubt)));
             let logged = rounds::last_logged_error(test).filter(|_| worst.status.ends_the_test());
-            facts.extend(logged.map(|line| ("its log", line)));
+            facts
+                .extend(logged.map(|line| ("last error", format!("in the service's log: {line}"))));
             sections.push(Section {
                 title: format!("round {}", worst.round),
                 facts,
@@ -331,7 +335,7 @@ impl ApplicationReport {
         );
         sections.push(Section {
             findings: others,
-            ..Section::of_facts("also seen", Vec::new())
+            ..Section::of_facts("warnings and notes", Vec::new())
         });
         sections.push(rounds::all_rounds(test));
         sections.push(Section {

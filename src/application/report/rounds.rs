@@ -64,7 +64,7 @@ pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
         "add kill-after-write to --only"
     } else {
-        "if the service reaches them over TCP, name that port with --dependency"
+        "if the service reaches the store over TCP, name its address with --dependency"
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
@@ -81,7 +81,7 @@ pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
         let guessed = finding(
             "the rule is a guess, and the service may also write elsewhere".into(),
         )
-        .detail("if it is right, put these lines into chronik.toml; `=>` also forbids duplicates");
+        .detail("if the rule is right, put these lines into chronik.toml; write `=>` instead of `->` to forbid duplicates too");
         lines
             .iter()
             .fold(guessed, |guessed, line| guessed.detail(format!("  {line}")))
@@ -90,7 +90,7 @@ pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
 }
 
 pub(super) fn unused_output(side: &Side) -> Finding {
-    let message = format!("no sample went to {side}, so no fault hit a write there");
+    let message = format!("no record of the test went to {side}, so no fault hit a write there");
     Finding::new(FindingKind::NotTested, THIS_RUN, message)
         .detail("give --feed TOPIC=FILE a sample for each output of the rule")
         .detail("if the service accepts only certain ids, give the first of them with --first-id")

@@ -9,7 +9,9 @@ use chronik_supervisor::traffic::{IncidentKind, Traffic};
 use chronik_supervisor::{Fault, ServiceFault};
 
 use super::STUCK_ADVICE;
-use super::format::{describe_time, format_count, format_seconds, format_thousands};
+use super::format::{
+    describe_fault, describe_time, format_count, format_seconds, format_thousands,
+};
 use crate::Recording;
 use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
@@ -20,9 +22,9 @@ use crate::finding::{Finding, FindingKind};
 /// An error this long before a consumer's last progress may have stopped it.
 const RECENT: Duration = Duration::from_secs(10);
 const REBALANCE_LOOP_ADVICE: &str = "if a batch takes longer than max.poll.interval.ms, raise that \
-    or take fewer records; or does an error restart the consumer?";
-const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output; \
-    if the service stores its inputs first, use --allow early-commit";
+    setting or poll fewer records; otherwise check whether an error restarts the consumer";
+const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output, so commit only after the output was acknowledged; \
+    if the service stores its inputs durably before it commits, use --allow early-commit";
 
 /// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
 /// input or a duplicate output.
@@ -76,7 +78,7 @@ pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Fin
         RuleProblem::EarlyCommit { inputs, first, by } => {
             let what = "committed before the output was acknowledged";
             about_inputs(matching, FindingKind::EarlyCommit, inputs, what)
-                .detail(format!("{first}: {:.1} ms early", millis(by)))
+                .detail(format!("{first}: committed {:.1} ms early", millis(by)))
                 .detail(EARLY_COMMIT_ADVICE)
         }
         RuleProblem::Undecided(doubt) => Finding::new(
@@ -110,7 +112,7 @@ pub(super) fn with_dead_letter_hint(finding: Finding, recording: &Recording) -> 
     let needs_hint = finding.kind == FindingKind::MissingOutput && !has_doubt;
     match needs_hint.then(|| recording.late_output()).flatten() {
         Some(topic) => finding.detail(format!(
-            "after a fault, the service has also written to {topic}; if that topic has its dead letters, add |{topic} to the rule"
+            "after a fault, the service has also written to {topic}; if that is its dead-letter topic, add |{topic} to the rule"
         )),
         None => finding,
     }
@@ -158,11 +160,11 @@ fn stopped(matching: &Matching<'_>, inputs: &[Occurrence<'_>], time: Duration) -
     if let Some(first) = unread.first() {
         let names: Vec<_> = unread.iter().map(ToString::to_string).collect();
         let hint = format!(
-            "if it is meant to read one partition, test it with --topic {}:1",
+            "if the service is meant to read one partition, test it with --topic {}:1",
             first.topic
         );
         return finding.detail(format!(
-            "it has never fetched {}; {hint}",
+            "the service has never fetched {}; {hint}",
             names.join(" and ")
         ));
     }
@@ -214,14 +216,16 @@ fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
         shown(totals.expected),
     );
     let advice = if totals.done() == 0 {
-        Some("it has not followed any input: are the store and the sign of the rule right?")
+        Some(
+            "no input has changed the amount as the rule expects: are the store and the sign of the rule right?",
+        )
     } else if matching.times.traffic.faults.is_empty() {
         Some(
             "the amount is wrong even without a fault; this rule sums the column, so use => if you expect one row for each record",
         )
     } else {
         let is_too_much = totals.found / totals.expected > 1.0;
-        is_too_much.then_some("a record can come again: change the amount only in the transaction that first stores its id")
+        is_too_much.then_some("Kafka can deliver a record again: store the id of each record, and change the amount only in the transaction that first stores the id")
     };
     Finding::new(
         FindingKind::WrongAmount,
@@ -254,8 +258,8 @@ fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Find
         FindingKind::AbortedInput
     };
     without_input(matching, kind, outputs)
-        .detail("the input is in an aborted transaction: set isolation.level=read_committed")
-        .detail("some clients cannot do that, such as kafka-go and kafka-python 2.0")
+        .detail("the input is in an aborted transaction: set isolation.level=read_committed in the consumer")
+        .detail("some clients return aborted records whatever you set, such as kafka-go and kafka-python 2.0")
         .detail("if no producer of the input uses transactions, add --allow aborted-input")
 }
 
@@ -311,12 +315,12 @@ fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
     events.extend(
         related
             .iter()
-            .map(|period| (period.began, period.fault.to_string())),
+            .map(|period| (period.began, describe_fault(&period.fault))),
     );
     let lost_by = again
         .into_iter()
         .flat_map(|fetch| times.faults_after(fetch).take(2));
-    events.extend(lost_by.map(|period| (period.began, period.fault.to_string())));
+    events.extend(lost_by.map(|period| (period.began, describe_fault(&period.fault))));
     events.sort();
     events.dedup();
     let mut parts = Vec::from_iter(fetch.is_none().then(|| String::from("never fetched")));
@@ -334,42 +338,44 @@ fn advice(repair: Repair) -> &'static str {
             "no input has an output: are the topics and fields of the rule right?"
         }
         Repair::StartOffset => {
-            "the consumer skipped this record: see auto.offset.reset, seek, and what it commits"
+            "the consumer skipped this record: check auto.offset.reset, calls of seek, and which offsets the service commits"
         }
         Repair::CommitLast => {
-            "commit only after the output is stored: wait for each write, and check its result"
+            "commit only after the output was acknowledged: wait for each write, check its result, and then commit"
         }
         Repair::CommitExplicitOffsets => {
-            "commit explicit offsets, after their outputs are stored: in librdkafka, auto commit and a commit without offsets cover each record that a poll has returned"
+            "commit only after the output was acknowledged; in librdkafka, auto commit and a commit without offsets cover all records that were polled, even unfinished ones"
         }
         Repair::NoAutoCommit => {
-            "the commits come from a timer, as with auto commit: set enable.auto.commit=false, and commit after the output is stored"
+            "commit only after the output was acknowledged; if the consumer uses auto commit, set enable.auto.commit=false"
         }
         Repair::OffsetsInTransaction => {
             "commit the offsets within the transaction: see sendOffsetsToTransaction"
         }
         Repair::FlushOnRevoke => {
-            "when partitions are revoked, write their outputs before the commit"
+            "when partitions are revoked, finish writing the outputs of their records before you commit"
         }
         Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
         Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
         Repair::SameKey => {
-            "different partitions have no order: give the outputs the key of their input"
+            "Kafka keeps the order only within a partition: give each output the key of its input"
         }
         Repair::IdempotentWrite => {
-            "a record can come again: store its id with a unique key, and ignore a conflict"
+            "Kafka can deliver a record again: store its id under a unique constraint, and skip the write if the id is already there"
         }
         Repair::OneTransaction => {
-            "it came again, and was skipped: mark a record as seen in the transaction of its output, or after it"
+            "the service fetched this record again after its restart, but wrote no output; if it skips records that it has marked as seen, write the mark and the output in one transaction, or the mark last"
         }
         Repair::RetryWrite => {
             "if a write fails, repeat it or exit; do not commit its offset or a later one"
         }
         Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
         Repair::Outbox => {
-            "store the event in the transaction of its row (an outbox), and mark it as sent only after the ack"
+            "if the service writes to a database and then produces, store the event in the same transaction as the row (an outbox), and mark it as sent only after Kafka has acknowledged it"
         }
-        Repair::Transactions => "exactly once needs transactions; '->' checks at least once",
+        Repair::Transactions => {
+            "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"
+        }
         Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",
     }
 }
@@ -380,11 +386,11 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
     match doubt {
         Doubt::NoInput => format!("{input} has no records, or there is no such topic at the end"),
         Doubt::UnreadableInput => format!(
-            "{input} has {} without that key or field; TOPIC.FIELD names a JSON field",
+            "{input} has {} without the key or field that the rule compares; to compare a JSON field, write TOPIC.FIELD in the rule",
             format_count(matching.inputs.unreadable, "record")
         ),
         Doubt::UnreadableOutput => format!(
-            "{output} has {} without that key or JSON field; exec:COMMAND reads other formats",
+            "{output} has {} without the key or JSON field that the rule compares; for other formats, write exec:COMMAND in the rule, with a command that prints the ids",
             format_count(matching.outputs.unreadable, "record")
         ),
         Doubt::RemovedRecords => {
@@ -393,7 +399,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
         ),
-        Doubt::NoNumber => format!("{input} or {output} has a value that is no number"),
+        Doubt::NoNumber => format!("{input} or {output} has a value that is not a number"),
         Doubt::NoRepeatedKey => {
             "`in order` needs records with the same key, and a TOPIC.FIELD as their id".into()
         }

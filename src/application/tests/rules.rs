@@ -19,7 +19,7 @@ fn the_check_reports_missing_output_if_a_service_loses_an_input_record() {
         .acked("a")
         .fault(APP_KILL)
         .finds(&[MissingOutput, EarlyCommit]);
-    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, app-kill at 3.00 s";
+    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, the service was killed at 3.00 s";
     assert_eq!(
         report.findings[0].details[0],
         format!("in/0 offset 1 (\"b\"): {story}")

@@ -51,13 +51,13 @@ pub(super) enum Command {
     Down(down::Args),
     /// Delete all topics and groups, and apply chronik.toml again
     Reset(reset::Args),
-    /// Show roles, terms, lag, ports, pids and faults of a cluster
+    /// Show the state of a cluster, its nodes and its faults
     #[command(alias = "ps")]
     Status(status::Args),
     /// List all clusters of this user, running or stopped
     #[command(alias = "list")]
     Ls(ls::Args),
-    /// Show planned and used ports, and the process that holds each
+    /// Show the ports of the clusters, and which process uses each
     Ports(ports::Args),
     /// Show node logs
     Logs(logs::Args),
@@ -85,7 +85,7 @@ pub(super) enum Command {
     Disk(disk::Args),
     /// List active faults and when they end
     Faults(faults::Args),
-    /// End one fault, or all
+    /// End one fault, or all faults
     Heal(heal::Args),
     /// Print the environment variables that clients need
     Env(env::Args),
@@ -95,11 +95,11 @@ pub(super) enum Command {
     CrashTest(crash_test::Args),
     /// Check what the clients of a cluster lost, skipped or repeated
     Verdict(verdict::Args),
-    /// Run fault scenarios and check the result
+    /// Test the brokers: inject a fault, then check every record
     Scenario(scenario::Args),
-    /// Run a scenario on several engines, and compare the figures
+    /// Run a scenario on several kinds of broker, and compare them
     Compare(scenario::compare::Args),
-    /// Print the file that describes another broker, such as Kafka
+    /// Print the file that says how to start another broker, such as Kafka
     Engine(engine::Args),
     /// Check this machine for problems, with a fix for each
     Doctor(doctor::Args),
@@ -116,7 +116,7 @@ pub(super) enum Command {
     /// List and show the schemas of the Schema Registry
     #[command(alias = "schemas")]
     Schema(schema::Args),
-    /// Send records: the lines of stdin, or generated ones
+    /// Send the lines of stdin, or generated records, to a topic
     Produce(produce::Args),
     /// Print a topic's records
     Consume(consume::Args),
@@ -126,7 +126,7 @@ pub(super) enum Command {
     Ui(ui::Args),
     /// Summarize metrics, or export a Prometheus and Grafana setup
     Metrics(metrics::Args),
-    /// Check a recorded history again
+    /// Check an earlier test again, from the file that it recorded
     Verify(verify::Args),
     /// Print a shell completion script
     Completions(completions::Args),
@@ -180,12 +180,12 @@ Exit codes:
   0    ok
   1    a scenario failed or an invariant was violated
   2    usage error
-  3    not ready in time
+  3    the cluster was not ready in time
   4    a node exited unexpectedly
-  5    a port or another precondition
+  5    a port is taken, or another precondition is not met
   6    no such cluster, or not running
   7    unknown: too little data to decide
-  8    the cluster directory is locked and its supervisor does not answer
+  8    the cluster is locked, and its supervisor (the process that runs the nodes) does not answer
   70   bug in chronik-dev
   130  interrupted
 

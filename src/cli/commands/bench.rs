@@ -20,8 +20,8 @@ const MAX_IN_FLIGHT_BYTES: u64 = 1 << 30;
 #[derive(Debug, clap::Parser)]
 #[command(
     after_help = "Example:\n  chronik-dev bench --messages 200000 --in-flight 500",
-    after_long_help = "--in-flight counts unacked records over all partitions of the benchmark's own topic. \
-There is one connection per broker. Waiting records are batched without linger.\n\n\
+    after_long_help = "The benchmark writes to a topic of its own. --in-flight limits the unacked records of all its partitions together. \
+There is one connection per broker. The producer batches the records that are waiting, and does not wait for more (as with linger.ms=0).\n\n\
 Exit codes:\n  0    ok\n  1    some records were not acked\n  2    usage error\n  5    a broker returned an error or did not answer\n  6    no such cluster, or not running\n  130  interrupted\n\n\
 Example:\n  chronik-dev bench --in-flight 1 --messages 5000"
 )]
@@ -74,7 +74,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let outcome = Outcome::new(data(args, &report)).with_text(text(args, &report));
     if report.given_up > 0 {
         let message = format!(
-            "{} of {} messages were not acked",
+            "{} of {} records were not acked",
             report.given_up, args.messages
         );
         return Err(Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(outcome.data));
@@ -204,8 +204,8 @@ fn text(args: &Args, report: &BenchReport) -> String {
     let unknown = || String::from("unknown");
     format!(
         "\
-{} messages of {} bytes, acks={}, {} in flight, {} partitions
-  rate     {:.0} messages/s, {:.1} MB/s, in {:.2} s{latency}
+{} records of {} bytes, acks={}, {} in flight, {} partitions
+  rate     {:.0} records/s, {:.1} MB/s, in {:.2} s{latency}
   batches  {:.1} records each
   gap      {} at most between two acks of a partition
   machine  {} for a 4 KiB write with fdatasync (p50), load average {}",

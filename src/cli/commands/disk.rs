@@ -16,7 +16,7 @@ use crate::cli::output::printer::Printer;
     after_long_help = "\
 Exit codes:
   0  done
-  2  no such node, or several
+  2  no such node, or more than one node is selected
   3  the fault had no effect
   5  the node is not in the state that the fault needs, or --accept-loss is missing
   6  no such cluster, or not running
@@ -33,7 +33,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum DiskCommand {
-    /// Leave a running node no space for records
+    /// Simulate a full disk on a running node
     Fill {
         #[command(flatten)]
         target: NodeArgs,
@@ -41,11 +41,11 @@ enum DiskCommand {
         #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
         lasting: Option<Duration>,
     },
-    /// Make each sync of a running node take longer
+    /// Make each fsync of a running node take longer
     Slow {
         #[command(flatten)]
         target: NodeArgs,
-        /// Delay of each sync, such as 20ms
+        /// Delay of each fsync, such as 20ms
         #[arg(value_name = "DELAY", value_parser = parse_fault_duration)]
         delay: Duration,
         /// Remove the fault after this time
@@ -54,14 +54,16 @@ enum DiskCommand {
     },
     /// Delete all data of a node that is down
     Lose(LossArgs),
-    /// Flip a bit and zero 4 KiB in a file of a node that is down
+    /// Corrupt a file of a node that is down
+    ///
+    /// The command flips one bit of the file, and overwrites 4 KiB with zeros.
     Damage {
         #[command(flatten)]
         loss: LossArgs,
         /// The kind of file
         #[arg(long, value_enum, default_value = "wal", value_name = "KIND")]
         file: FileClass,
-        /// Chooses the position [default: random]
+        /// Seed for the choice of the damaged position [default: random]
         #[arg(long, value_name = "N")]
         seed: Option<u64>,
     },
@@ -80,7 +82,9 @@ struct NodeArgs {
 struct LossArgs {
     #[command(flatten)]
     target: NodeArgs,
-    /// Allow this in a stored cluster, which loses the records that no other node has
+    /// Accept that records which only this node has are lost
+    ///
+    /// A stored cluster needs this option. A temporary cluster, such as that of `up --ephemeral`, does not.
     #[arg(long)]
     accept_loss: bool,
 }
@@ -120,11 +124,11 @@ fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
     let cluster = args.target.cluster.cluster_for_deletion()?;
     if !cluster.spec()?.ephemeral && !args.accept_loss {
         let message = format!(
-            "cluster {} is stored, and would lose the records that only this node has",
+            "cluster {} is a stored cluster, and would lose the records that only this node has",
             cluster.name
         );
         return Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-            .hint("add --accept-loss, or use a cluster of `up --ephemeral`"));
+            .hint("add --accept-loss, or use a temporary cluster, which `up --ephemeral` starts"));
     }
     inject(&cluster, &args.target.select, fault, None)
 }

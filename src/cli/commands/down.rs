@@ -21,7 +21,7 @@ use crate::cli::output::printer::{Printer, Verbosity};
 Exit codes:
   0  stopped
   5  the cluster is not in --data-dir, or a broker of another engine is still running
-  6  no such cluster, or not running (--wipe also removes a stopped cluster: 0)
+  6  no such cluster, or it is not running and --wipe is not given
   8  the cluster directory is locked and its supervisor does not answer
 
 Example:
@@ -30,10 +30,12 @@ Example:
 pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
-    /// Stop all clusters of this user; --wipe also removes the stopped ones
+    /// Stop all clusters of this user
+    ///
+    /// Together with --wipe, this removes all clusters, including those that are already stopped.
     #[arg(long, conflicts_with = "cluster")]
     all: bool,
-    /// Also remove the data
+    /// Also delete the cluster with all its data
     #[arg(long)]
     wipe: bool,
     /// Act only on a cluster that is stored in this directory

@@ -29,7 +29,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum EngineCommand {
-    /// Print a built-in engine file, as a start for your own
+    /// Print a built-in engine file, which you can adapt to your broker
     #[command(after_help = EXAMPLE, after_long_help = LONG_HELP)]
     Show {
         /// Name of the engine

@@ -24,7 +24,7 @@ Examples:
   chronik-dev heal 2"
 )]
 pub(crate) struct Args {
-    /// The fault, as `faults` lists it [default: all, and start every node that is down]
+    /// The id of the fault, as `faults` lists it. Without an id, all faults end, and every node that is down is started
     #[arg(value_name = "ID")]
     id: Option<u64>,
     #[command(flatten)]

@@ -33,7 +33,9 @@ Example:
   chronik-dev init --from docker-compose.yml"
 )]
 pub(crate) struct Args {
-    /// Take over the addresses, settings and topics of a compose file or a server.properties; repeat it for overrides
+    /// Take over the addresses, settings and topics of a compose file or a server.properties
+    ///
+    /// If you have several compose files, repeat the option in the order of `docker compose -f`.
     #[arg(long, value_name = "FILE")]
     from: Vec<PathBuf>,
 }
@@ -138,8 +140,11 @@ async fn import(paths: &[PathBuf]) -> Result<ImportedSetup, Failure> {
         if let ImportError::Unreadable { path, source } = &error {
             return Failure::system(format!("cannot read {}", path.display()), source);
         }
-        let failure = Failure::usage(format!("cannot import {}", paths[0].display()))
-            .hint("name a compose file or a server.properties");
+        let hint = match error {
+            ImportError::Yaml { .. } => "correct that mistake in the YAML file",
+            _ => "name a compose file or a server.properties",
+        };
+        let failure = Failure::usage(format!("cannot import {}", paths[0].display())).hint(hint);
         error
             .to_string()
             .lines()

@@ -27,14 +27,23 @@ macro_rules! help {
             short: concat!("Example:\n  chronik-dev ", $example),
             long: concat!(
                 "\
-SEL: 2 or node-2, 1,3, leader, leader:TOPIC/PARTITION, follower, any, minority, majority, all
+SEL selects the nodes:
+  2 or node-2      that node
+  1,3              several nodes
+  leader           the metadata leader, which corresponds to Kafka's controller
+  leader:orders/0  the leader of partition 0 of the topic orders
+  follower         one node that is not the metadata leader
+  any              one node: the first to which the command applies
+  minority         as many nodes as may fail while the cluster keeps working
+  majority         more than half of the nodes, beginning with the metadata leader
+  all              every node to which the command applies
 
 Exit codes:
   0  done
   2  no such node
   3  not done in time
   4  a node exited while starting
-  5  SEL matches no node, or a node that must be resumed first
+  5  SEL matches no node, or it matches a paused node that must be resumed first
   6  no such cluster, or not running
 
 Example:
@@ -58,7 +67,7 @@ pub(crate) struct TimedArgs {
     /// Nodes, such as 2, leader or all
     #[arg(value_name = "SEL")]
     select: Selector,
-    /// Revert the action after this time
+    /// Start or resume the nodes again after this time
     #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_duration)]
     lasting: Option<Duration>,
     #[command(flatten)]

@@ -43,10 +43,10 @@ Example:
   chronik-dev repair --accept-loss --without node-2"
 )]
 pub(crate) struct Args {
-    /// Continue with the best copy that is left; any later records are lost
+    /// Repair each partition with the most complete replica that is left; records that this replica lacks are lost
     #[arg(long)]
     accept_loss: bool,
-    /// Exclude the data of these nodes; it is moved aside, and they start empty
+    /// Repair without the data of these nodes: their data is moved aside, and they start empty
     #[arg(
         long,
         value_name = "NODE",
@@ -357,7 +357,7 @@ fn names(nodes: &[NodeId]) -> String {
 
 fn line(group: &StuckGroup) -> String {
     let waits = match group.waits_for.as_slice() {
-        [] => "no running node has all of them".to_owned(),
+        [] => "and no running node has all of them".to_owned(),
         nodes => format!("and may need data from {}", names(nodes)),
     };
     let lost = names(&group.incomplete);

@@ -21,7 +21,8 @@ use crate::cli::output::render::format_count;
     after_help = "Example:\n  chronik-dev reset",
     after_long_help = "\
 Ends all faults, aborts open transactions, and deletes all topics, groups and recorded traffic. Then
-creates and seeds the topics of chronik.toml. The addresses stay. Close your clients first.
+creates the topics of chronik.toml, and fills them from their seed files. The cluster keeps running
+at the same addresses. Close your clients first.
 
 Exit codes:
   0  ok

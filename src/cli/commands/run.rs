@@ -34,9 +34,10 @@ use crate::cli::output::render::progress::{describe, refusal_text};
     after_help = "Example:\n  chronik-dev run -- sh -c 'kcat -b $BOOTSTRAP_SERVERS -L'",
     after_long_help = "\
 CMD gets BOOTSTRAP_SERVERS, KAFKA_BOOTSTRAP_SERVERS and the other variables that `env` prints.
-With --faults or an option of the verdict, its connections pass through relays, and the run ends
-with a verdict about it. A failed verdict is also written to report/report.html. After a failure,
-the nodes' logs stay in the temporary directory.
+With --faults or one of the options under Verdict, the cluster records the Kafka requests of CMD,
+and the run ends with a verdict about CMD: PASS, FAIL or UNKNOWN.
+A failed verdict is also written to report/report.html. After a failure, the nodes' logs stay
+in the temporary directory.
 
 Faults:
   leader-kill         Kill the leader of a partition that CMD uses
@@ -45,20 +46,20 @@ Faults:
   network-partition   Separate such a leader from the other nodes
   rolling-restart     Stop and start each node in turn
   chaos               A random one of those above, or lost-produce-response
-  late-end-txn        Deliver each EndTxn after its retry (KAFKA-17754)
+  late-end-txn        Deliver each EndTxn request after its own retry (KAFKA-17754)
   long-outage         Kill a majority of the nodes for 35 s
   app-kill            Kill the process group of CMD, and start CMD again
-  lost-STEP-response  Execute a request, and reset the connection instead of the response
+  lost-STEP-response  Execute a request, but reset the connection before the response arrives
   retry-STEP          Fail a request with a retriable error
-STEP is produce, fetch, offset-commit, txn-offset-commit or end-txn.
+STEP is the kind of request: produce, fetch, offset-commit, txn-offset-commit or end-txn.
 
-Exit codes: that of CMD, or 128 + its signal. If that is 0:
+Exit codes: the exit code of CMD, or 128 + the signal that ended it. If CMD exits with 0:
   1    the verdict found an error
-  7    unknown: no traffic, or something could not be read
+  7    UNKNOWN: too little evidence, for example because a fault did not hit CMD
 If CMD did not run:
   3    the cluster was not ready in time
   4    a node exited while starting
-  5    a precondition, or no such command
+  5    CMD was not found, or something else prevented the start
 
 Examples:
   chronik-dev run --nodes 5 -- cargo test
@@ -68,7 +69,7 @@ pub(crate) struct Args {
     /// Inject these faults in turn while CMD produces or consumes, such as leader-kill; --help lists them
     #[arg(long, value_name = "FAULT", value_delimiter = ',', value_parser = fault_of_run)]
     faults: Vec<RunFault>,
-    /// Seed of the fault chaos [default: random]
+    /// Seed for the random choices of `--faults chaos`; the same seed repeats the order of the faults [default: random]
     #[arg(long, value_name = "S", requires = "faults")]
     seed: Option<u64>,
     /// Make failovers as slow as those of another broker

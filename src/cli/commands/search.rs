@@ -25,10 +25,10 @@ const RESPONSE_TIMEOUT: Duration = SEARCH_TIMEOUT.saturating_mul(3);
     after_help = "Example:\n  chronik-dev search orders 'status:failed AND amount:>100'",
     after_long_help = "Search reads the whole topic as a read_committed consumer does, and decodes records that have a schema. The newest hits come first.\n\n\
 The query has the syntax of Elasticsearch's query_string: words, \"phrases\", AND, OR, NOT, \
-field:word, field:[1 TO 5], field:>5, word*, /regex/ and _exists_:field. Besides the fields of JSON documents, there are \
-_key, _partition, _offset, _timestamp and _headers.NAME; a text that is not JSON is the field message. Without a query, every record is a hit.\n\n\
+field:word, field:[1 TO 5], field:>5, word*, /regex/ and _exists_:field. A field is a field of the JSON value, or one of \
+_key, _partition, _offset, _timestamp and _headers.NAME. A value that is not JSON is searched as the field `message`. Without a query, every record is a hit.\n\n\
 TOPIC can be several names separated by commas, or a pattern such as 'logs-*'.\n\n\
-Matches are shown in bold, or between « and » without color.\n\n\
+Matches are shown in bold. If color is off, they are shown between « and ».\n\n\
 Exit codes:\n  0  ok, with or without hits\n  2  usage error, or invalid query\n  3  no partition answered in time\n  \
 5  no such topic, or search is off\n  6  no such cluster, or not running\n\n\
 Example:\n  chronik-dev search 'logs-*' 'level:error AND _timestamp:>now-1h' --sort duration:desc"
@@ -65,9 +65,11 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
 
 fn summary(args: &Args, found: &SearchResponse) -> String {
     let least = if found.is_exact() { "" } else { "at least " };
-    let shown = match found.hits.hits.len() {
-        0 => String::new(),
-        n => format!(", {} to {} shown", args.from + 1, args.from as usize + n),
+    let first = u64::from(args.from) + 1;
+    let shown = match found.hits.hits.len() as u64 {
+        count if count == 0 || count == found.hits.total.value => String::new(),
+        1 => format!(", showing hit {first}"),
+        count => format!(", showing hits {first} to {}", first + count - 1),
     };
     let extent = if found.is_exact() {
         "all committed records searched"

@@ -43,7 +43,7 @@ pub(crate) struct Args {
     /// Show changes until Ctrl-C
     #[arg(short, long, conflicts_with = "json")]
     watch: bool,
-    /// Set the exit code by the state of the nodes
+    /// Exit with an error unless all nodes are ready
     #[arg(long)]
     exit_code: bool,
 }
@@ -69,7 +69,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
                 outcome.warnings.push(problem);
             }
         }
-        Ok(outcome.with_text(tables::status(&status, printer.stdout)))
+        Ok(outcome.with_text(tables::status(&status, printer.stdout, printer.verbosity)))
     })
 }
 
@@ -136,7 +136,7 @@ async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {
 
 /// Prints the status. On a terminal, it replaces the previous one.
 fn show(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
-    let text = tables::status(status, printer.stdout);
+    let text = tables::status(status, printer.stdout, printer.verbosity);
     if printer.stdout.can_redraw() {
         // Moves the cursor home and clears the screen.
         return printer.line(format!("\u{1b}[H\u{1b}[2J{text}"));

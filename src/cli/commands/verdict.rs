@@ -35,14 +35,15 @@ pub(crate) const PAGE: &str = "report.html";
 #[command(
     after_help = "Example:\n  chronik-dev verdict --expect 'orders -> invoices'",
     after_long_help = "\
-The cluster must have been started with --client-links. The verdict covers the time since then.
+Checks the requests that your clients have sent, and the rules of --expect. The cluster records those
+requests only if it was started with --client-links. The verdict covers the time since that start.
 
 Exit codes:
   0  no error was found
   1  an error was found
   5  the cluster runs without --client-links
   6  no such cluster, or not running
-  7  unknown: no traffic, or something could not be read
+  7  UNKNOWN: too little evidence, for example because no client produced or consumed
 
 Example:
   chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out"
@@ -56,13 +57,21 @@ pub(crate) struct Args {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct VerdictArgs {
-    /// What must hold, such as 'orders -> invoices'
+    /// A rule that says where each input must arrive, such as 'orders -> invoices'; can be repeated
     ///
-    /// 'A -> B': each key of topic A is in topic B; '=>': exactly once; 'A.id -> B.order_id': JSON fields;
-    /// 'A -> B|C': in either; 'A.id -> B.id in order'; 'A -> postgres:TABLE.COLUMN': in that column;
-    /// 'A -> exec:COMMAND': in the lines that it prints; 'count(A) == STORE' or 'sum(A.FIELD) == STORE': an amount
+    /// A, B and C are topics. STORE is postgres:TABLE.COLUMN or exec:COMMAND.
+    ///   'A -> B'                      each key of A is in B at least once
+    ///   'A => B'                      each key of A is in B exactly once
+    ///   'A -> B|C'                    each key of A is in B or in C
+    ///   'A.id -> B.order_id'          compares these JSON fields instead of the keys
+    ///   'A.id -> B.id in order'       records with the same key also keep their order
+    ///   'A -> postgres:TABLE.COLUMN'  each key of A is in that column
+    ///   'A -> exec:COMMAND'           each key of A is a line that the command prints
+    ///   'count(A) == STORE'           the sum in STORE grows by one for each record
+    ///   'sum(A.FIELD) == STORE'       the sum in STORE grows by FIELD for each record
     #[arg(
         long,
+        verbatim_doc_comment,
         value_name = "RULE",
         allow_hyphen_values = true,
         help_heading = "Verdict"
@@ -71,18 +80,18 @@ pub(crate) struct VerdictArgs {
     /// Count warnings as errors
     #[arg(long, help_heading = "Verdict")]
     strict: bool,
-    /// Never count these findings as errors
+    /// Report these findings only as warnings, even with --strict. The verdict shows each name as "finding: NAME"
     #[arg(
         long,
-        value_name = "KIND",
+        value_name = "NAME",
         value_delimiter = ',',
         help_heading = "Verdict"
     )]
     allow: Vec<FindingKind>,
-    /// Longest wait until the topics are quiet [default: 10s]
+    /// How long to wait at most for your application to write its last outputs, before the rules are checked [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
     settle: Option<Duration>,
-    /// Write report.html, junit.xml and the recording for `verify` to this directory
+    /// Write report.html and junit.xml to this directory, and a recording that `verify` can check again
     #[arg(long, value_name = "DIR", help_heading = "Verdict")]
     pub report: Option<PathBuf>,
 }
@@ -280,7 +289,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
             } else {
                 style.yellow(&label)
             };
-            lines.push(format!("    {label} {}", escape(&finding.message)));
+            lines.push(format!("    {label} {}", escape(&finding.headline())));
             lines.extend(
                 finding
                     .details
@@ -289,11 +298,8 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
             );
         }
     }
-    lines.push(style.dim(&format!(
-        "    {:<10} {}",
-        "not seen",
-        NOT_VISIBLE[usize::from(!report.rules.is_empty())]
-    )));
+    let blind_spot = NOT_VISIBLE[usize::from(!report.rules.is_empty())];
+    lines.push(style.dim(&format!("  this verdict cannot see {blind_spot}")));
     let word = match report.conclusion() {
         Conclusion::Pass if report.is_partial_pass() => style.yellow("PASS, BUT NOT FULLY TESTED"),
         Conclusion::Pass => style.green("PASS"),
@@ -333,7 +339,7 @@ pub(crate) fn verify(printer: &Printer, path: &Path) -> CommandResult {
         .map_err(|source| Failure::system(format!("cannot read {name}"), &source))?;
     let recording = Recording::decode(&bytes).ok_or_else(|| {
         Failure::usage(format!(
-            "{name} is damaged, or no recording of this version"
+            "{name} is damaged, or is not a recording of this version of chronik-dev"
         ))
     })?;
     outcome(printer, &ApplicationReport::new(recording), None)

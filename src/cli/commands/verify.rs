@@ -1,7 +1,7 @@
 //! `verify HISTORY`: checks a recorded history again, offline.
 
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chronik_scenarios::checker::{CheckReport, InvariantReport, InvariantResult, check_history};
 use chronik_scenarios::history::{History, millis, read_history};
@@ -16,14 +16,15 @@ use crate::cli::output::render;
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev verify report/history.jsonl",
-    after_long_help = "`scenario --report DIR` writes the history to DIR. The result is the same as that of \
-the scenario.\n\n\
+    after_long_help = "With --report DIR, a test keeps what it has recorded. `scenario` writes DIR/history.jsonl. \
+`crash-test`, `run` and `verdict` write DIR/recording.msgpack. `verify` repeats the checks on such a file, and needs no \
+cluster.\n\n\
 Exit codes:\n  0  no invariant was violated\n  1  an invariant was violated\n  2  usage error\n  5  the file is missing, or is not a history\n  \
 7  too little data to decide\n\n\
 Example:\n  chronik-dev verify report/history.jsonl --json"
 )]
 pub(crate) struct Args {
-    /// A scenario's history in JSON lines, or the recording.msgpack of an application
+    /// The file history.jsonl or recording.msgpack of a report
     #[arg(value_name = "HISTORY")]
     history: PathBuf,
 }
@@ -65,15 +66,29 @@ fn load(args: &Args) -> Result<History, Failure> {
     let name = escape(&args.history.display().to_string());
     let file = File::open(&args.history).map_err(|source| {
         let message = format!("cannot open the history {name}: {source}");
-        Failure::new(Exit::Precondition, "NO_HISTORY", message)
-            .hint("chronik-dev scenario NAME --report DIR writes one as DIR/history.jsonl")
+        Failure::new(Exit::Precondition, "NO_HISTORY", message).hint(which_file(&args.history))
     })?;
     read_history(file).map_err(|error| {
         let message = format!("{name} is not a history file");
         Failure::new(Exit::Precondition, "BAD_HISTORY", message)
             .fact(format!("caused by: {}", escape(&error.to_string())))
-            .hint("chronik-dev scenario NAME --report DIR writes one as DIR/history.jsonl")
+            .hint(which_file(&args.history))
     })
+}
+
+/// The hint for a path that is no history. If it is the directory of a report, names the file in it.
+fn which_file(given: &Path) -> String {
+    let files = ["history.jsonl", "recording.msgpack"].map(|name| given.join(name));
+    match files.iter().find(|file| file.is_file()) {
+        Some(file) => {
+            let file = escape(&file.display().to_string());
+            format!("name the file instead of its directory: {file}")
+        }
+        None => String::from(
+            "name a file that a test wrote with --report DIR: DIR/history.jsonl of `scenario`, \
+             or DIR/recording.msgpack of `crash-test`, `run` or `verdict`",
+        ),
+    }
 }
 
 fn json(history: &History, judgment: &CheckReport) -> Value {

@@ -8,7 +8,9 @@ use crate::cli::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClientArgs {
-    /// Put relays between clients and nodes, which `verdict` and the client faults of `net` need
+    /// Put relays (TCP proxies) between the clients and the nodes
+    ///
+    /// The relays record the clients' traffic for `verdict`, and let `net` inject faults for clients.
     #[arg(long, env = "CHRONIK_CLIENT_LINKS", value_parser = FalseyValueParser::new(), help_heading = "Clients")]
     pub client_links: bool,
     /// Make failovers as slow as those of another broker

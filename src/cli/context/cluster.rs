@@ -16,6 +16,7 @@ use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
+use crate::cli::output::render::format_count;
 
 const CLUSTER_VARIABLE: &str = "CHRONIK_CLUSTER";
 
@@ -219,10 +220,17 @@ impl Cluster {
     pub(crate) async fn inject(&self, fault: Fault, duration: Option<Duration>) -> CommandResult {
         let handle = self.connect().await?;
         let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), duration).await?;
+        let heal = self.command_line(&format!("heal {id}"));
         let text = match (duration, &proof) {
             (_, Some(proof)) if fault.is_instant() => format!("{fault}: {proof}"),
             (Some(duration), _) => format!("{fault} for {}", show_duration(duration)),
-            (None, _) => format!("{fault} until {}", self.command_line(&format!("heal {id}"))),
+            (None, _) => match request_count(&fault) {
+                Some(count) => {
+                    let requests = format_count(count.into(), "request");
+                    format!("{fault}: ends after {requests}, or with {heal}")
+                }
+                None => format!("{fault} until {heal}"),
+            },
         };
         let faults = handle.quick_status().await?.faults;
         let data =
@@ -325,5 +333,13 @@ impl From<ControlError> for Failure {
             .chain(advice.unwrap_or_default())
             .fold(failure, Self::hint);
         failure.with_details(error.details)
+    }
+}
+
+/// The number of requests after which `fault` ends by itself, if it has such a limit.
+fn request_count(fault: &Fault) -> Option<u32> {
+    match fault {
+        Fault::Client(fault) => fault.effect.filter()?.count,
+        _ => None,
     }
 }

@@ -25,7 +25,9 @@ pub(crate) struct ClusterOptions {
     /// Bootstrap port of the cluster [default: 9092 or the next free one; for tests a random one]
     #[arg(long, env = "CHRONIK_PORT_BASE", value_name = "PORT")]
     pub port_base: Option<NonZeroU16>,
-    /// Set a broker default by its Kafka name; can be repeated
+    /// Set a Kafka broker setting; can be repeated
+    ///
+    /// For example, --set num.partitions=6. The names are those of server.properties.
     #[arg(
         long,
         env = "CHRONIK_SET",
@@ -36,10 +38,10 @@ pub(crate) struct ClusterOptions {
     /// Serve a Schema Registry, on this port if one is given
     #[arg(long, env = "CHRONIK_SCHEMA_REGISTRY", value_name = "PORT", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = registry_port)]
     schema_registry: Option<RegistryPort>,
-    /// Require a password by SASL; `env` prints one
+    /// Require a SASL login; `env` prints the password
     #[arg(long, env = "CHRONIK_SASL", value_parser = FalseyValueParser::new())]
     sasl: bool,
-    /// Encrypt the connections of clients
+    /// Encrypt the connections of clients with TLS
     #[arg(long, env = "CHRONIK_TLS", value_parser = FalseyValueParser::new())]
     tls: bool,
     #[command(flatten)]
@@ -51,6 +53,10 @@ pub(crate) struct ClusterOptions {
     file_settings: Vec<String>,
     #[arg(skip)]
     file_features: Features,
+}
+
+fn key_of(setting: &str) -> Option<&str> {
+    setting.split_once('=').map(|(key, _)| key.trim())
 }
 
 fn registry_port(text: &str) -> Result<RegistryPort, &'static str> {
@@ -85,7 +91,7 @@ impl ClusterOptions {
     /// Gives the cluster of a fault test enough nodes and replicas for a failover, unless `--nodes` asks for fewer.
     pub(crate) fn allow_failover(&self, printer: &Printer, project: &mut Project) {
         if self.nodes.is_none_or(|nodes| nodes >= defaults::NODES) && project.allow_failover() {
-            printer.print_progress("a failover needs 3 nodes and replicas, so this test uses 3, although chronik.toml sets fewer; --nodes 1 keeps one");
+            printer.print_progress("a failover needs 3 nodes and 3 replicas, so this test uses 3, although chronik.toml sets fewer; to test with one node, add --nodes 1");
         }
     }
 
@@ -195,7 +201,7 @@ impl ClusterOptions {
         self.file_settings.insert(0, setting);
     }
 
-    /// Merges the settings from the project file, `CHRONIK_SET`, `--set` and `extra_setting`; later sources win.
+    /// Merges the settings from the project file, `CHRONIK_SET`, `extra_setting` and `--set`; later sources win.
     /// `extra_setting` is a `key=value` setting that stands for another option, such as `--like`. Fails if the engine
     /// does not accept a key or value.
     pub(crate) fn settings(
@@ -205,6 +211,9 @@ impl ClusterOptions {
     ) -> Result<Settings, Failure> {
         // clap reads the variable only if the option is absent.
         let variable = environment::settings();
+        // `extra_setting` is parsed last, because a word without `=` continues the value before it.
+        let extra_setting =
+            extra_setting.filter(|extra| self.set.iter().all(|word| key_of(word) != key_of(extra)));
         let words = self
             .file_settings
             .iter()

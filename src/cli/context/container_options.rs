@@ -17,10 +17,13 @@ const BRIDGE: &str = "docker0";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ContainerArgs {
-    /// Also listen on Docker's bridge, or on this IPv4 address; false turns that off
+    /// Accept clients in containers too
+    ///
+    /// The cluster then also listens on Docker's bridge, or on the IPv4 address that you give. A stored cluster
+    /// remembers this until you start it with --listen-containers=false.
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", help_heading = "Clients")]
     listen_containers: Option<ContainerInterface>,
-    /// The addresses that containers dial, separated by commas [default: ADDRESS]
+    /// The addresses that the brokers advertise to containers, separated by commas [default: the address of --listen-containers]
     #[arg(long, env = "CHRONIK_ADVERTISE", value_name = "HOST[:PORT]", value_delimiter = ',', requires = "listen_containers", value_parser = advertised, help_heading = "Clients")]
     advertise: Vec<AdvertisedAddress>,
 }

@@ -15,7 +15,7 @@ use crate::cli::output::printer::Printer;
 
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct EngineArgs {
-    /// What the nodes run: chronik (our own node), kafka, chronik-server, or an engine file
+    /// The broker that the nodes run: chronik (built in), kafka (Apache Kafka), chronik-server, or the path of an engine file
     #[arg(
         long,
         env = "CHRONIK_ENGINE",
@@ -60,7 +60,7 @@ impl EngineArgs {
 
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct EnginePaths {
-    /// For kafka: a release, its archive, or a folder of jars [default: $KAFKA_HOME]
+    /// Where the engine is installed. For kafka, this is the folder or archive of a release, or a folder of jars [default: $KAFKA_HOME]
     #[arg(
         long,
         env = "CHRONIK_ENGINE_HOME",
@@ -68,7 +68,7 @@ pub(crate) struct EnginePaths {
         help_heading = "Engine"
     )]
     pub engine_home: Option<PathBuf>,
-    /// The engine's program; for kafka: java [default: found in PATH]
+    /// The program that starts the engine. For kafka, this is java [default: found in PATH]
     #[arg(
         long,
         env = "CHRONIK_ENGINE_BIN",
@@ -124,10 +124,10 @@ impl EnginePaths {
             .engine_home
             .clone()
             .or_else(|| environment::directory(variable?))
-            .ok_or_else(|| failure(format!("the home of engine {engine} is not set")))?;
+            .ok_or_else(|| failure(format!("cannot find an installation of engine {engine}")))?;
         let wrong = || {
             failure(format!(
-                "{} is not a home of engine {engine}",
+                "{} is not an installation of engine {engine}",
                 home.display()
             ))
         };

@@ -66,7 +66,7 @@ fn setup_failure(error: SetupError, target: &Target) -> Failure {
         SetupError::Request { action, source } => target.admin_failure(action, source),
         SetupError::NoTopic(name) => target.no_topic(&name),
         SetupError::Locked => {
-            Failure::new(Exit::Locked, "LOCKED", message).hint("wait for it, or end it")
+            Failure::new(Exit::Locked, "LOCKED", message).hint("wait for that command, or stop it")
         }
         SetupError::RegistryOff => {
             Failure::usage(message).hint("start the cluster with --schema-registry")

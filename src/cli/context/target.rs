@@ -75,7 +75,8 @@ impl TargetArgs {
         let brokers = bootstrap::parse(list, &BrokerProfile::anonymous())
             .await
             .map_err(|error| {
-                Failure::usage(format!("--bootstrap: {error}")).hint("such as 127.0.0.1:9092")
+                Failure::usage(format!("--bootstrap: {error}"))
+                    .hint("for example: --bootstrap 127.0.0.1:9092")
             })?;
         Ok(Target {
             addresses: BrokerAddresses::Bootstrap(brokers.clone()),

@@ -9,10 +9,9 @@ use serde_json::json;
 use super::environment;
 
 const DOCTOR: &str = "chronik-dev doctor looks for the usual causes";
-const OTHER_DIRECTORY: &str = "choose a directory that this user can write and that has space: with TMPDIR for `run`, \
-    `scenario` and --ephemeral, else with --data-dir; XDG_DATA_HOME has the list of clusters";
-const WIPE_OTHERS: &str =
-    "remove a cluster of `chronik-dev ls` with `down --wipe`, or choose ports: --port-base PORT";
+const OTHER_DIRECTORY: &str = "choose a writable directory with free space: --data-dir sets it for a stored cluster, \
+    TMPDIR for a temporary cluster, and XDG_DATA_HOME for the list of clusters";
+const WIPE_OTHERS: &str = "delete a cluster with `down --wipe` (`chronik-dev ls` lists them), or choose ports: --port-base PORT";
 const BRIDGE_PORT: &str = "stop the container or the cluster that has this port (`docker ps`, `chronik-dev ls`), \
     or choose another port with --advertise HOST:PORT or in [containers] of chronik.toml";
 /// The processes that hold a published port, on Linux and with Docker Desktop.

@@ -205,6 +205,9 @@ fn broker_settings_are_the_defaults_of_topic_configs() {
     );
 }
 
+/// A longer list of names gets a paragraph below the table.
+const MAX_NAMES_IN_CELL: usize = 30;
+
 fn markdown(title: &str, mut table: check::ConfigTable) -> String {
     let settings = Settings::default();
     table.described.retain(|key| key.name != "bug");
@@ -224,17 +227,23 @@ fn markdown(title: &str, mut table: check::ConfigTable) -> String {
         "\nThese have no effect. Values that are not accepted would mislead a test.\n".into(),
     );
     lines.push("| names | accepted | reason |\n|---|---|---|".into());
+    let mut paragraphs = Vec::new();
     for row in table.unapplied {
         let accepted = match row.accepted {
             AllowedValues::OneOf(words) => format!("\"{}\"", words.join("\", \"")),
             other => other.in_words(),
         };
-        lines.push(format!(
-            "| `{}` | {accepted} | {} |",
-            row.names.replace(' ', "`, `"),
-            row.reason
-        ));
+        let names = row.names.replace(' ', "`, `");
+        let reason = row.reason;
+        if row.names.split(' ').count() > MAX_NAMES_IN_CELL {
+            paragraphs.push(format!(
+                "\nEach of the following settings accepts {accepted}, and has no effect because {reason}:\n\n`{names}`."
+            ));
+        } else {
+            lines.push(format!("| `{names}` | {accepted} | {reason} |"));
+        }
     }
+    lines.extend(paragraphs);
     lines.join("\n") + "\n"
 }
 

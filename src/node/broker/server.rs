@@ -112,7 +112,7 @@ impl ConnectionLog {
         match ended {
             Ok(Some((client, reason))) => {
                 if self.is_due(&reason, Instant::now()) {
-                    info!(%client, reason, "connection closed");
+                    info!(%client, reason, "closed the connection of a client");
                 }
             }
             Err(error) if error.is_panic() => error!(%error, "a connection task panicked"),

@@ -422,6 +422,6 @@ pub(crate) fn too_many_partitions(
 
 /// Builds the `UnknownServerError` to return when a response from the metadata Raft group does not match the request.
 pub(super) fn unexpected_response() -> ApiError {
-    let message = "unexpected response from the metadata group";
+    let message = "unexpected response from the metadata leader";
     ApiError::new(ResponseError::UnknownServerError, message)
 }

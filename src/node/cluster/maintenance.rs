@@ -31,7 +31,10 @@ pub(crate) async fn purge_metadata_log(cluster: Cluster) {
     let mut ticks = cluster.context.ticks.clone();
     while ticks.changed().await.is_ok() {
         if let Some(position) = metadata.log().purge_point() {
-            tracing::info!(index = position.index, "purging the metadata log");
+            tracing::info!(
+                up_to_index = position.index,
+                "deleting old entries of the metadata log"
+            );
             metadata.purge(position).await;
         }
     }
@@ -144,6 +147,6 @@ impl Cluster {
 async fn propose(cluster: Cluster, command: Command) {
     let deadline = tokio::time::Instant::now() + PROPOSE_TIMEOUT;
     if let Err(code) = cluster.propose(&command, deadline).await {
-        tracing::warn!(?command, ?code, "metadata change failed; will retry");
+        tracing::warn!(?command, ?code, "cannot change the metadata; will retry");
     }
 }

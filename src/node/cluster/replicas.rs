@@ -28,6 +28,7 @@ pub(crate) async fn reconcile_replicas(cluster: Cluster) {
     let mut removal = Retry::default();
     loop {
         let now = Arc::clone(&image.borrow_and_update());
+        logging::use_topic_names(Arc::clone(&now));
         let complete = if cluster.may_act_on(&now).await {
             let complete = cluster.host_all(&now, &mut retry).await;
             cluster.forget_deleted(&now, &previous);
@@ -82,7 +83,7 @@ impl Cluster {
                 continue;
             }
             if let Err(error) = self.start_replica(*group, topic, *index).await {
-                tracing::error!(%group, topic = topic.name, %error, "cannot start the replica");
+                tracing::error!(partition = %group, %error, "cannot start the replica");
                 failure = Some((*group, error));
             }
         }
@@ -188,7 +189,7 @@ impl Cluster {
         let stored = self.last_move.set(image.applied).await;
         stored.map_err(|error| (first, error))?;
         obsolete.into_iter().try_for_each(|id| {
-            tracing::info!(group = %id, "removing a log that the metadata no longer assigns to this node");
+            tracing::info!(partition = %id, "deleting the partition's files, because it no longer has a replica on this node");
             let removed = self.storage.remove_group(id);
             removed.map_err(|error| (id, io::Error::other(error)))
         })
@@ -196,7 +197,7 @@ impl Cluster {
 
     fn remove_log(&self, id: GroupId) {
         if let Err(error) = self.storage.remove_group(id) {
-            tracing::error!(group = %id, %error, "cannot remove the deleted partition's files");
+            tracing::error!(partition = %id, %error, "cannot remove the deleted partition's files");
         }
     }
 
@@ -206,7 +207,6 @@ impl Cluster {
         topic: &Arc<TopicImage>,
         index: u32,
     ) -> io::Result<()> {
-        logging::name_partition(id, &topic.name);
         let log = self
             .storage
             .open_log(id, LogKind::Records)
@@ -277,7 +277,6 @@ impl Cluster {
         if let Some(group) = self.groups.remove(id) {
             group.shutdown().await;
         }
-        logging::forget_partition(id);
     }
 }
 

@@ -24,7 +24,7 @@ pub(crate) async fn monitor_disk_space(cluster: Cluster) {
         let storage = cluster.storage.clone();
         let measured = tokio::task::spawn_blocking(move || storage.measure_space()).await;
         if let Ok(Err(error)) = measured {
-            tracing::warn!(%error, "cannot read the disk quota; the last value stays");
+            tracing::warn!(%error, "cannot read the disk quota; the previous quota still applies");
         }
         let now = cluster.storage.space_level();
         match (before, now) {

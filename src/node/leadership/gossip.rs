@@ -102,7 +102,9 @@ impl GossipReceiver {
             // If the queue is full, the log ends are dropped. An election does not depend on them:
             // it waits for log ends only for a short time.
             Ok(GossipMessage::LogEnds(ends)) => drop(self.log_ends.try_send((from, ends))),
-            Err(error) => tracing::warn!(%from, %error, "dropped a malformed gossip message"),
+            Err(error) => {
+                tracing::warn!(%from, %error, "ignored a malformed message from another node");
+            }
         }
     }
 

@@ -36,7 +36,7 @@ pub(crate) async fn hand_over(groups: &RaftGroups, links: &Links, leaders: &Lead
         .await
         .is_err()
     {
-        tracing::warn!("not every leadership was handed over in time");
+        tracing::warn!("not every leadership was handed over in time; this node stops anyway");
     }
 }
 
@@ -51,7 +51,7 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
             next = next_candidate(&group, &links.peers().borrow(), &tried);
         }
         if !others_can_serve(&group, &links.peers().borrow()) {
-            tracing::warn!(group = %group.id(), "no follower can take over leadership");
+            tracing::warn!(partition = %group.id(), "no follower can take over as the leader; this node stops anyway");
             return;
         }
         let Some(next) = next else {
@@ -62,7 +62,7 @@ async fn hand_over_one(group: Arc<RaftGroup>, links: Links, leaders: LeaderTable
         tried.push(next);
         group.transfer_leadership(next).await;
         if lost_leadership(&group, defaults::NEXT_HANDOVER).await {
-            tracing::info!(group = %group.id(), to = %next, "leadership handed over");
+            tracing::info!(partition = %group.id(), to = %next, "leadership handed over, because this node is stopping");
         }
     }
     let mut peers = links.peers();
@@ -102,9 +102,9 @@ pub(crate) async fn transfer_partition_leadership(
     group.transfer_leadership(successor).await;
     let is_transferred = lost_leadership(group, timeout).await;
     if is_transferred {
-        tracing::info!(group = %group.id(), %successor, "transferred leadership");
+        tracing::info!(partition = %group.id(), to = %successor, "transferred leadership");
     } else {
-        tracing::warn!(group = %group.id(), %successor, "cannot transfer leadership");
+        tracing::warn!(partition = %group.id(), to = %successor, "cannot transfer leadership; stepping down instead");
         group.step_down(successor).await;
     }
     is_transferred

@@ -283,7 +283,10 @@ impl Links {
             .is_err()
         {
             let tasks = tasks.tracker.len();
-            tracing::warn!(tasks, "link tasks did not end in time");
+            tracing::warn!(
+                tasks,
+                "some tasks that serve the connections to other nodes did not end in time"
+            );
         }
     }
 }

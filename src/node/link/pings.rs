@@ -112,7 +112,7 @@ pub(super) async fn receive(
     drop(permit);
     while let Some(Ok(message)) = messages.next().await {
         let Ok(ping) = Ping::decode(message) else {
-            tracing::warn!(%peer, "malformed ping; closed the peer's ping connection");
+            tracing::warn!(%peer, "closed the ping connection of a peer that sent a malformed ping");
             return;
         };
         if ping.in_use {

@@ -66,7 +66,7 @@ impl Session {
                 Some(handled) = self.running.next() => self.respond(handled),
             };
             if let Err(rule) = served {
-                tracing::warn!(peer = %self.peer.node, rule, "protocol violation; closed the peer's connection");
+                tracing::warn!(peer = %self.peer.node, reason = rule, "closed the connection of a peer that violated the protocol");
                 break rule.to_owned();
             }
         };

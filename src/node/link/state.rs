@@ -161,7 +161,7 @@ impl SharedLinks {
         let error = error.to_string();
         let mut last = self.last_rejection.lock().expect("no holder panics");
         if *last != error {
-            tracing::warn!(error, "rejected a HELLO");
+            tracing::warn!(error, "rejected a connection to the Raft port");
             *last = error;
         }
     }
@@ -174,7 +174,10 @@ impl SharedLinks {
             tokio::time::sleep_until(due.into()).await;
             let late = due.elapsed();
             if late >= tuning::NOTED_LATENESS {
-                tracing::warn!(late_ms = late.as_millis() as u64, "event loop stalled");
+                tracing::warn!(
+                    late_ms = late.as_millis() as u64,
+                    "the node's event loop was stalled, for example by a pause or a busy machine"
+                );
             }
             *self.main_ran_at() = Instant::now();
         }

@@ -54,7 +54,7 @@ impl Applier for MetadataApplier {
             }
             Ok(command) => self.publish(at, |image| command.apply(image, at.index)),
             Err(error) => {
-                tracing::error!(index = at.index, %error, "cannot decode a metadata entry");
+                tracing::error!(index = at.index, %error, "skipped an entry of the metadata log that cannot be decoded");
                 self.publish(at, |_| MetadataOutcome::Unreadable)
             }
         };

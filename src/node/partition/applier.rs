@@ -106,7 +106,9 @@ impl PartitionApplier {
         match Marker::parse(batch) {
             Ok(Some(marker)) => producers.end_transaction(&marker, offset),
             Ok(None) => {}
-            Err(error) => tracing::error!(offset, %error, "cannot read a transaction marker"),
+            Err(error) => {
+                tracing::error!(partition = %self.log.id(), offset, %error, "cannot read a transaction marker");
+            }
         }
         producers.drop_aborted_below(self.marker_start());
     }

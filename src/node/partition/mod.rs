@@ -397,7 +397,7 @@ impl Partition {
     }
 
     fn unreadable(&self, error: &io::Error) -> ResponseError {
-        tracing::error!(topic = self.topic(), partition = self.index, %error, "cannot read the log");
+        tracing::error!(partition = %self.group.id(), %error, "cannot read the log");
         ResponseError::KafkaStorageError
     }
 

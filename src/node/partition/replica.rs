@@ -299,7 +299,7 @@ impl Replica {
             self.is_purge_due = false;
             self.is_retention_due = false;
             if let Err(error) = self.purge(limits, term) {
-                tracing::warn!(group = %self.group.id(), %error, "cannot apply retention");
+                tracing::warn!(partition = %self.group.id(), %error, "cannot delete the records that are past their retention");
             }
         }
         self.compaction.tick(&configs, term, stable);

@@ -105,7 +105,7 @@ async fn handle(
             let index = group.read_index_locked(guard).await;
             Ok(codec::encode(&index.map_err(PeerError::failed)?))
         }
-        _ => Err(PeerError::malformed("not a request to a group")),
+        _ => Err(PeerError::malformed("not a request to a replica")),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) fn load<T>(
         match bytes.as_deref().map(&decode) {
             Some(Ok(value)) => {
                 if let Some(what) = &wrong {
-                    tracing::warn!(path, %what, "a damaged file was restored from its copy");
+                    tracing::warn!(path, %what, "restored a damaged file from its backup copy");
                 }
                 if let Some(bytes) = bytes.as_deref().filter(|_| other != bytes) {
                     disk.capacity

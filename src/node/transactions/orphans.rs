@@ -51,7 +51,7 @@ impl OpenTransaction {
             outcome: None,
         };
         let group = self.partition.group();
-        tracing::warn!(%group, ?marker, "aborting a transaction that was open when records were lost");
+        tracing::warn!(partition = %group, ?marker, "aborting a transaction that was open when the partition lost records");
         let written = self
             .partition
             .write_marker(marker, limits::MARKER_WAIT)

@@ -283,7 +283,10 @@ impl TransactionTable {
             return;
         };
         if transaction.stored.state == TransactionState::Ongoing {
-            tracing::info!(id, "aborting a transaction that has timed out");
+            tracing::info!(
+                transactional_id = id,
+                "aborting a transaction that has timed out"
+            );
             let change = transaction.abort(effects.now.wall_ms);
             return self.store(id, change, None, effects);
         }

@@ -61,7 +61,8 @@ pub type VariableLookup = fn(&str) -> Option<String>;
 pub enum ImportError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: io::Error },
-    #[error("{}: {source}", path.display())]
+    // The parser's default messages advise a programmer, for example to set one of its options.
+    #[error("{}: {}", path.display(), source.render_with_formatter(&serde_saphyr::UserMessageFormatter))]
     Yaml {
         path: PathBuf,
         source: Box<serde_saphyr::Error>,

@@ -21,7 +21,8 @@ pub const SCENARIO: Scenario = Scenario {
     },
     ..Scenario::new(
         "clean-startup",
-        "start N nodes; every broker lists all and serves",
+        "starts the nodes, and writes to a new topic",
+        "Each broker lists all brokers, and serves the records.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -23,7 +23,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(2 * FileClass::ALL.len() as u32),
     ..Scenario::new(
         "disk-damage",
-        "flip a bit and zero 4 KiB in each class of file, node by node",
+        "damages each kind of file, on one node at a time",
+        "The node finds the damage, and gets the data from its peers.",
         |run| Box::pin(execute(run)),
     )
 };

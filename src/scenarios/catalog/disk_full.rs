@@ -18,7 +18,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "disk-full",
-        "fill the leader's disk; the others serve, it catches up",
+        "fills a leader's disk, and frees it again",
+        "The others serve, and the node catches up without a restart.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -22,7 +22,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(4).with_expectations(1),
     ..Scenario::new(
         "disk-loss",
-        "restart all, one without its data; kill the complete node",
+        "wipes one node's data, and kills the nodes with a complete log",
+        "No write is acked until a complete log is back.",
         |run| Box::pin(execute(run)),
     )
 };

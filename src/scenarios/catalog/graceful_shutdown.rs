@@ -26,7 +26,8 @@ pub const SCENARIO: Scenario = Scenario {
     },
     ..Scenario::new(
         "graceful-shutdown",
-        "SIGTERM the leader under load; leadership moves first",
+        "sends SIGTERM to a leader under load",
+        "Leadership moves before the process exits.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -19,7 +19,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(ROUNDS),
     ..Scenario::new(
         "late-commit",
-        "deliver EndTxn after its retry; no transaction is torn",
+        "delivers an EndTxn request after its retry",
+        "The late request does not end the next transaction.",
         |run| Box::pin(execute(run)),
     )
 };

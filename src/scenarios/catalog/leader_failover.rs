@@ -19,7 +19,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "leader-failover",
-        "SIGKILL the partition leader under load",
+        "kills a leader under load, and starts it again",
+        "Another node takes over the partition in time.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -17,7 +17,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(ROUNDS),
     ..Scenario::new(
         "lost-responses",
-        "drop produce responses; no retry is stored twice",
+        "drops the responses to produce requests",
+        "No retry of an idempotent producer is stored twice.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -20,7 +20,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(2).with_expectations(EXPECTATIONS),
     ..Scenario::new(
         "metadata-persistence",
-        "stop all, then kill all; topics and offsets survive",
+        "restarts all nodes after SIGTERM, and after SIGKILL",
+        "Topics, configs, records and group offsets survive.",
         |run| Box::pin(execute(run)),
     )
 };

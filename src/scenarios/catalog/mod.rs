@@ -108,6 +108,42 @@ mod tests {
         assert!(error.contains("leader-failover"), "{error}");
     }
 
+    fn markdown_table(selected: impl Fn(&Scenario) -> bool) -> String {
+        let rows = ALL.iter().filter(|scenario| selected(scenario));
+        let rows: Vec<String> = rows
+            .map(|scenario| {
+                format!(
+                    "| `{}` | {} | {} |",
+                    scenario.name, scenario.summary, scenario.requirement
+                )
+            })
+            .collect();
+        format!(
+            "| scenario | what it does | what must happen |\n|---|---|---|\n{}",
+            rows.join("\n")
+        )
+    }
+
+    #[test]
+    fn the_scenarios_page_matches_the_catalog() {
+        const START: &str = "<!-- generated: scenarios -->";
+        const END: &str = "<!-- end -->";
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/anomalies.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (before, rest) = page.split_once(START).unwrap();
+        let (_, after) = rest.split_once(END).unwrap();
+        let basic = markdown_table(|scenario| !scenario.is_extended);
+        let extended = markdown_table(|scenario| scenario.is_extended);
+        let expected = format!(
+            "{before}{START}\n\n`scenario all` runs these:\n\n{basic}\n\n\
+             `scenario all --extended` adds these:\n\n{extended}\n\n{END}{after}"
+        );
+        if page != expected {
+            std::fs::write(path, expected).unwrap();
+            panic!("docs/anomalies.md was out of date, and has been written again");
+        }
+    }
+
     #[test]
     fn scenarios_that_inject_faults_reject_external_and_single_node_clusters() {
         let dirs = chronik_supervisor::UserDirs {

@@ -19,7 +19,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "network-partition",
-        "isolate the leader with a minority, then heal",
+        "cuts a leader off from the majority for a while",
+        "The majority serves. The minority acks no record that is lost later.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -18,7 +18,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1),
     ..Scenario::new(
         "node-failure-recovery",
-        "SIGKILL a follower under load, restart it, catch up",
+        "kills a follower under load, and starts it again",
+        "Writes continue, and the follower catches up.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -19,7 +19,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1).with_leader_change(),
     ..Scenario::new(
         "pause-leader",
-        "SIGSTOP the leader, resume it; it sends no stale ack",
+        "freezes a leader with SIGSTOP, and resumes it",
+        "Another node takes over. The old leader sends no stale ack.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -30,7 +30,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, nodes| MinimumEvidence::with_faults(1 + (nodes as u32 + 2) * CUTS),
     ..Scenario::new(
         "power-loss",
-        "kill all and drop unsynced writes; no acked record is lost",
+        "kills all nodes, and drops or damages their unsynced writes",
+        "No acked record is lost.",
         |run| Box::pin(execute(run)),
     )
 };

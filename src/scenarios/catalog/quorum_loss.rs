@@ -22,7 +22,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(1).with_expectations(1),
     ..Scenario::new(
         "quorum-loss",
-        "kill the majority; writes are rejected; restart it",
+        "kills a majority of the nodes, and restarts them",
+        "Writes get retriable errors meanwhile.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -21,7 +21,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(3).with_leader_change(),
     ..Scenario::new(
         "reassignment",
-        "move replicas away and back, with a kill and a cancellation",
+        "moves replicas away and back, with a kill and a cancellation",
+        "Clients are served during the moves.",
         |run| Box::pin(execute(run)),
     )
 };

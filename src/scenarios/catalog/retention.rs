@@ -21,7 +21,8 @@ pub const SCENARIO: Scenario = Scenario {
     },
     ..Scenario::new(
         "retention",
-        "old segments expire while a follower restarts; no others do",
+        "lets old segments expire while a follower restarts",
+        "Each replica keeps at least `retention.bytes`.",
         |run| Box::pin(execute(run)),
     )
 };

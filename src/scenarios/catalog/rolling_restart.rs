@@ -16,7 +16,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, nodes| MinimumEvidence::with_faults(nodes as u32).with_leader_change(),
     ..Scenario::new(
         "rolling-restart",
-        "restart each node in turn, under load",
+        "restarts each node in turn, under load",
+        "Each outage is short.",
         |run| Box::pin(execute(run)),
     )
 };

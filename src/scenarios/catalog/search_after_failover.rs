@@ -21,7 +21,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(2).with_leader_change(),
     ..Scenario::new(
         "search-after-failover",
-        "kill and isolate leaders; search matches the log",
+        "kills and isolates leaders during searches",
+        "The hits match the log.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -19,7 +19,8 @@ pub const SCENARIO: Scenario = Scenario {
     },
     ..Scenario::new(
         "topic-replication",
-        "write records; every replica gets the same log",
+        "writes records, without a fault",
+        "All replicas get the same log.",
         |run| Box::pin(execute(run)),
     )
 };

@@ -27,7 +27,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, nodes| MinimumEvidence::with_faults(nodes as u32).with_leader_change(),
     ..Scenario::new(
         "transactions",
-        "kill each node; every record is processed exactly once",
+        "kills each node in turn during transactions",
+        "Each record is processed exactly once.",
         |run| Box::pin(execute(run)),
     )
 };

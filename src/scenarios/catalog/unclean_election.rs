@@ -21,7 +21,8 @@ pub const SCENARIO: Scenario = Scenario {
     evidence: |_, _| MinimumEvidence::with_faults(2),
     ..Scenario::new(
         "unclean-election",
-        "kill the last in-sync replica; no acked record is lost",
+        "kills the last in-sync replica, and starts one that is behind",
+        "No acked record is lost.",
         |run| Box::pin(execute(run)),
     )
 };

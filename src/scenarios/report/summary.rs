@@ -245,17 +245,27 @@ fn record_counts(run: &RunReport) -> Option<String> {
 }
 
 fn reduced_load(load: LoadReduction) -> String {
-    let records = (load.divisor > 1).then(|| format!(", 1/{} of the records", load.divisor));
+    let records =
+        (load.divisor > 1).then(|| format!(", and sent 1/{} of the records", load.divisor));
     format!(
-        "the load was reduced to what the cluster carried: {} ms more between requests{}",
+        "the cluster could not keep up, so the producers waited {:.0} ms longer between requests{}",
         load.pause.ms(),
         records.unwrap_or_default()
     )
 }
 
-/// The engine with its version and its syncs, and the settings that were not tested.
+/// The cluster on which the scenarios ran, its engine, and the settings that were not tested.
 fn cluster(report: &Report) -> Vec<Line> {
     let run = report.scenarios.first().map(ScenarioReport::reported_run);
+    let subject = if report.scenarios.len() == 1 {
+        "The"
+    } else {
+        "Each"
+    };
+    let target = run.map(|run| {
+        let text = format!("{subject} scenario ran on {}.", run.header.target);
+        Line::styled(SpanStyle::Plain, one_line(&text))
+    });
     let broker = run.and_then(|run| {
         let engine = run.setting("engine").unwrap_or(Engine::OWN_NAME);
         let sync = run
@@ -272,7 +282,7 @@ fn cluster(report: &Report) -> Vec<Line> {
         let text = format!("Not tested: {} ({})", untested.setting, untested.why);
         Line::styled(SpanStyle::Doubt, one_line(&text))
     });
-    broker.into_iter().chain(untested).collect()
+    target.into_iter().chain(broker).chain(untested).collect()
 }
 
 fn skipped(skipped: &SkippedScenario) -> Line {
@@ -325,11 +335,13 @@ fn shortened(text: &str, characters: usize) -> String {
     }
 }
 
-/// The details of a passed scenario: its own metrics, then record counts and the longest gap.
+/// The details of a passed scenario: its own metrics, and whether records were lost. The `[METRIC]` lines have the counts.
 fn passed(scenario: &ScenarioReport) -> String {
     let runs = scenario.runs.len();
     let runs = (runs > 1).then(|| format!("{runs}/{runs} runs"));
-    let parts: Vec<String> = [vec![runs], own_results(scenario), service(scenario)]
+    let no_loss = (scenario.sum_counter(|counts| counts.lost) == Some(0))
+        .then(|| String::from("no acked record lost"));
+    let parts: Vec<String> = [vec![runs], own_results(scenario), vec![no_loss]]
         .concat()
         .into_iter()
         .flatten()
@@ -342,81 +354,43 @@ fn passed(scenario: &ScenarioReport) -> String {
 
 fn own_results(scenario: &ScenarioReport) -> Vec<Option<String>> {
     let run = scenario.reported_run();
-    let before = |words, metric| Some(format!("{words} {}", figure(scenario, metric)?));
-    let after = |metric, words| Some(format!("{} {words}", figure(scenario, metric)?));
-    let recovered = || after(Metric::Recovered, "messages recovered");
-    let rejoined = || before("rejoin in", Metric::Rejoin);
-    let handover = || before("handover gap", Metric::HandoverGap);
+    let time = |words, metric| Some(format!("{words} {}", duration(scenario, metric)?));
     match scenario.name.as_str() {
         "clean-startup" => vec![
-            after(Metric::Formation, "formation"),
+            time("Ready in", Metric::Formation),
             Some(format!(
                 "{}/{} nodes healthy",
                 run.healthy,
                 run.header.nodes.len()
             )),
         ],
-        "node-failure-recovery" => {
-            vec![before("Node rejoined in", Metric::Rejoin)]
-        }
-        "leader-failover" => {
-            vec![
-                before("Failover in", Metric::Failover),
-                recovered(),
-                rejoined(),
-            ]
-        }
+        "node-failure-recovery" => vec![time("Node rejoined in", Metric::Rejoin)],
+        "leader-failover" => vec![time("Failover in", Metric::Failover)],
         "graceful-shutdown" => vec![
-            before("Shutdown in", Metric::Shutdown),
+            time("Shutdown in", Metric::Shutdown),
             run.remaining
                 .map(|nodes| format!("{nodes} nodes remain healthy")),
-            handover(),
         ],
-        "metadata-persistence" => {
-            let topics = run.metrics.value(Metric::Topics);
-            vec![
-                topics.map(|topics| count_with_noun(topics as usize, "topic")),
-                recovered(),
-            ]
-        }
+        "metadata-persistence" => Vec::new(),
         _ => vec![
-            before("failover in", Metric::Failover),
-            rejoined(),
-            handover(),
-            before("shutdown in", Metric::Shutdown),
+            time("failover in", Metric::Failover),
+            time("rejoin in", Metric::Rejoin),
+            time("shutdown in", Metric::Shutdown),
         ],
     }
 }
 
-fn service(scenario: &ScenarioReport) -> Vec<Option<String>> {
-    let acked = scenario.sum_counter(|counts| counts.acked);
-    let lost = scenario.sum_counter(|counts| counts.lost);
-    vec![
-        acked.map(|acked| format!("{acked} produced")),
-        figure(scenario, Metric::Consumed).map(|consumed| format!("{consumed} consumed")),
-        lost.map(|lost| format!("{lost} lost")),
-        figure(scenario, Metric::LongestGap).map(|gap| format!("longest gap {gap}")),
-    ]
-}
-
-/// A time with its median and maximum if there are several runs, or the sum of a count.
-fn figure(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
+/// The value of a metric that is a time, or its median and maximum if there are several runs.
+fn duration(scenario: &ScenarioReport, metric: Metric) -> Option<String> {
     let distribution = scenario.distribution(metric)?;
-    Some(match (metric.unit(), scenario.runs.len()) {
-        (Unit::Count, _) => {
-            let values = scenario
-                .runs
-                .iter()
-                .filter_map(|run| run.metrics.value(metric));
-            format_value(metric, values.sum())
-        }
-        (Unit::Millis, 1) => format_value(metric, distribution.max),
-        (Unit::Millis, _) => format!(
-            "p50 {} / max {}",
-            format_value(metric, distribution.p50),
-            format_value(metric, distribution.max)
-        ),
-    })
+    let longest = format_value(metric, distribution.max);
+    if scenario.runs.len() == 1 {
+        return Some(longest);
+    }
+    Some(format!(
+        "p50 {} / max {longest}",
+        format_value(metric, distribution.p50)
+    ))
 }
 
 /// The scenario that is designed to measure a metric. If it ran, [`one`] ignores the values that
@@ -434,10 +408,11 @@ fn home(metric: Metric) -> Option<&'static str> {
     })
 }
 
+/// Leaves out the consumed records, which the HTML report and the JSON have.
 fn metrics(report: &Report, unit: Unit) -> Vec<Line> {
     Metric::ALL
         .into_iter()
-        .filter(|metric| metric.unit() == unit)
+        .filter(|metric| metric.unit() == unit && *metric != Metric::Consumed)
         .filter_map(|metric| one(report, metric))
         .collect()
 }

@@ -117,17 +117,16 @@ fn whole(history: &History, load: &LoadSeries, changes: &[LeaderChange]) -> Inte
 /// apart on a busy machine. `None` if nothing was measured or the range is too long.
 fn detail(metrics: &Metrics, whole: &Interval) -> Option<Interval> {
     let wanted = [Metric::Failover, Metric::HandoverGap, Metric::Election];
-    let mut measured = wanted
+    let gap = wanted
         .into_iter()
-        .filter_map(|metric| Some((metric, metrics.measured_interval(metric)?)));
-    let (metric, gap) = measured.next()?;
+        .find_map(|metric| metrics.measured_interval(metric))?;
     let election = metrics.measured_interval(Metric::Election).unwrap_or(gap);
     let from = gap.from.min(election.from).0.saturating_sub(AROUND.0);
     let to = gap.to.max(election.to).0 + AROUND.1;
     let detail = Interval {
         from: Micros(from),
         to: Micros(to).min(whole.to),
-        what: format!("{metric}: {}", gap.what),
+        what: format!("change of leader ({})", gap.what),
     };
     let length = detail.length();
     (length <= LONGEST_DETAIL && length * 2 < whole.length()).then_some(detail)

@@ -36,7 +36,7 @@ impl ScenarioRun {
     /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,
     /// for example if the topic cannot be created.
     pub(crate) async fn wait_until_usable(&self) -> Result<(), ScenarioError> {
-        self.step("trying the new cluster");
+        self.step("checking that the new cluster works");
         self.check_new_cluster(StartCondition::Brokers, self.wait_for_brokers())
             .await?;
         self.check_new_cluster(StartCondition::MetadataLeader, self.await_metadata_leader())

@@ -21,8 +21,10 @@ type Phases = fn(&mut ScenarioRun) -> LocalBoxFuture<'_, Result<(), ScenarioErro
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub name: &'static str,
-    /// One line for `scenario --list`.
+    /// What the scenario does, as a phrase for `scenario --list`, such as `kills a leader under load`.
     pub summary: &'static str,
+    /// What must happen for a PASS besides the invariants, as a sentence for the table in docs/anomalies.md.
+    pub requirement: &'static str,
     /// Whether `scenario all` runs it only with `--extended`.
     pub is_extended: bool,
     /// If true, the phases begin right at READY, and need not fill any segments.
@@ -68,12 +70,18 @@ impl PartialEq for Scenario {
 impl Eq for Scenario {}
 
 impl Scenario {
-    /// Creates a scenario whose body is the function `phases`. `summary` is its one-line description for users. By
-    /// default, the scenario declares no faults, and `scenario all` runs it only with `--extended`.
-    pub const fn new(name: &'static str, summary: &'static str, phases: Phases) -> Self {
+    /// Creates a scenario whose body is the function `phases`. By default, the scenario declares no faults, and
+    /// `scenario all` runs it only with `--extended`.
+    pub const fn new(
+        name: &'static str,
+        summary: &'static str,
+        requirement: &'static str,
+        phases: Phases,
+    ) -> Self {
         Self {
             name,
             summary,
+            requirement,
             is_extended: true,
             measures_start: false,
             shrinks_isr: false,

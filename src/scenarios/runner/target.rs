@@ -50,7 +50,8 @@ impl Target {
 impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Fresh(nodes) => write!(f, "a fresh cluster of {nodes} nodes"),
+            Self::Fresh(1) => f.write_str("a temporary cluster of its own with one node"),
+            Self::Fresh(nodes) => write!(f, "a temporary cluster of its own with {nodes} nodes"),
             Self::Named(name) => write!(f, "cluster {name}"),
             Self::Foreign(addrs, _) => {
                 let addrs: Vec<String> = addrs.iter().map(ToString::to_string).collect();

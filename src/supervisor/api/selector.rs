@@ -36,7 +36,7 @@ pub enum Selector {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a node selector: expected 2, node-2, 1,3, leader, leader:TOPIC/PARTITION, follower, any, minority, majority or all"
+    "{0:?} is not a node selector: expected one node (2 or node-2), several (1,3), leader, leader:TOPIC/PARTITION, follower, any, minority, majority or all"
 )]
 pub struct BadSelector(pub String);
 
@@ -162,7 +162,7 @@ impl Selector {
                 format!("{topic}/{partition}"),
                 Problem::NoPartitionLeader(topic.clone()),
             ),
-            _ => (String::from("the metadata group"), Problem::NoSuchNode),
+            _ => (String::from("the metadata log"), Problem::NoSuchNode),
         };
         let message = format!("no leader of {group} is known");
         ControlError::new(ControlErrorCode::Precondition, message).with_problem(cluster, problem)
@@ -257,7 +257,7 @@ mod tests {
         let leaderless = resolve("leader", 3, None).unwrap_err();
         assert_eq!(
             leaderless.to_string(),
-            "no leader of the metadata group is known"
+            "no leader of the metadata log is known"
         );
         let few = resolve("follower", 1, Some(1)).unwrap_err();
         assert_eq!(

@@ -5,9 +5,8 @@ use chronik_model::{Engine, PortPlan};
 use chronik_ports::PlanPolicy;
 
 use super::error::StartError;
-use super::prepare::{
-    acquire, checked_spec, conflict, loss_of_one, moved, next_ports, nodes, stored,
-};
+use super::notices::loss_of_one;
+use super::prepare::{acquire, checked_spec, conflict, moved, next_ports, nodes, stored};
 use crate::api::{DataLocation, LaunchRequest, LinkMode};
 use crate::state_dir::user_dirs::UserDirs;
 use crate::state_dir::{ClusterDir, entry_at};

@@ -70,7 +70,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The cluster ran, but its ephemeral directory could not be removed.
-    #[error("cannot remove the ephemeral cluster")]
+    #[error("cannot remove the temporary cluster")]
     Remove(#[source] DirectoryError),
 }
 

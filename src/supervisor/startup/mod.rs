@@ -5,5 +5,6 @@ mod client_ports;
 pub(crate) mod conditions;
 pub(crate) mod dry_run;
 pub(crate) mod error;
+mod notices;
 pub(crate) mod prepare;
 mod security;

@@ -20,6 +20,7 @@ use chronik_ports::{
 use tokio::time::{Instant, sleep};
 
 use super::error::{PortConflict, StartError};
+use super::notices::{loss_of_one, open_ports};
 use super::{client_ports, security};
 use crate::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
 use crate::state_dir::user_dirs::UserDirs;
@@ -270,40 +271,6 @@ async fn prepare_spec(
     Ok((spec, lease, notices))
 }
 
-/// The notice for the ports that an engine cannot bind to loopback.
-fn open_ports(spec: &ClusterSpec) -> Option<String> {
-    let file = spec
-        .engine
-        .file()
-        .filter(|file| !file.open_ports.is_empty())?;
-    let services = file
-        .open_ports
-        .iter()
-        .map(|service| {
-            let service = *service.get_ref();
-            let ports: Vec<String> = spec
-                .ports
-                .nodes
-                .iter()
-                .filter_map(|ports| ports.of(service))
-                .map(|port| port.to_string())
-                .collect();
-            format!("{} ({service})", ports.join(", "))
-        })
-        .collect::<Vec<_>>()
-        .join(" and ");
-    Some(format!(
-        "{} listens on all addresses, so other machines can reach the ports {services}",
-        file.name
-    ))
-}
-
-/// The notice for a cluster of two nodes.
-pub(super) fn loss_of_one(nodes: usize) -> Option<String> {
-    let text = "a cluster of two nodes cannot be used while one of them is down; three nodes can";
-    (nodes == 2).then(|| text.to_owned())
-}
-
 /// Leases the ports of a stored cluster.
 ///
 /// If the cluster's supervisor was killed a moment ago, its nodes may still be exiting. So this
@@ -434,7 +401,7 @@ fn check(spec: &ClusterSpec, request: &LaunchRequest) -> Result<(), StartError> 
             ("search".to_owned(), "--no-search".to_owned())
         }
         _ if request.home == DataLocation::Ephemeral && !spec.ephemeral => {
-            ("persistent data".to_owned(), "--ephemeral".to_owned())
+            ("stored data".to_owned(), "--ephemeral".to_owned())
         }
         _ => return Ok(()),
     };

@@ -43,7 +43,7 @@ use crate::fault::STEPS;
 /// A row of the table. In its name and its description, `{step}` stands for a Kafka request.
 struct RoundKind {
     name: &'static str,
-    /// Describes the round's fault in the report of a failure.
+    /// Describes the round's fault in the report of a failure, and in docs/rounds.md.
     description: &'static str,
     needs: &'static [Precondition],
     selection: Selection,
@@ -233,5 +233,48 @@ impl<'de> Deserialize<'de> for Round {
         String::deserialize(input)?
             .parse()
             .map_err(de::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The name of the table in docs/rounds.md that lists a round. `None` for `no-fault`, which the text describes.
+    fn table_of(kind: &RoundKind) -> Option<&'static str> {
+        match kind.selection {
+            Selection::Always => None,
+            Selection::OnRequest => Some("optional"),
+            _ if matches!(kind.run, RoundFunction::AtEachStep(_)) => Some("requests"),
+            _ if kind.needs.contains(&Precondition::Dependency) => Some("dependency"),
+            _ => Some("outages"),
+        }
+    }
+
+    fn markdown(table: &str) -> String {
+        let mut lines = vec![String::from(
+            "| round | the fault, as the report describes it |\n|---|---|",
+        )];
+        for kind in KINDS.iter().filter(|kind| table_of(kind) == Some(table)) {
+            lines.push(format!("| `{}` | {} |", kind.name, kind.description));
+        }
+        lines.join("\n").replace("{step}", "STEP")
+    }
+
+    #[test]
+    fn the_rounds_page_matches_the_table() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rounds.md");
+        let old = std::fs::read_to_string(path).unwrap();
+        let mut page = old.clone();
+        for table in ["requests", "outages", "dependency", "optional"] {
+            let mark = format!("<!-- generated: {table} -->\n\n");
+            let start = page.find(&mark).expect(&mark) + mark.len();
+            let length = page[start..].find("\n\n<!-- end -->").expect(&mark);
+            page.replace_range(start..start + length, &markdown(table));
+        }
+        if page != old {
+            std::fs::write(path, page).unwrap();
+            panic!("docs/rounds.md was out of date, and has been written again");
+        }
     }
 }

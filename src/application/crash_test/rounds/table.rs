@@ -24,7 +24,7 @@ pub(super) const KILL_BEFORE_PRODUCE_SECONDS: u64 = 12;
 pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "no-fault",
-        description: "No fault was injected. The rule or the service is wrong, or the service rejects the records. If it accepts only certain ids, give the first of them with --first-id.",
+        description: "None: this first round injects no fault. Check the rule, and whether the service accepts the records of the test. If the service accepts only certain ids, give the first of them with --first-id.",
         needs: &[],
         selection: Selection::Always,
         seconds: 2,
@@ -33,7 +33,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "kill-before-write",
-        description: "The service was killed while a message to its dependency was on its way.",
+        description: "The test held back a message to the dependency, and killed the service. The message never arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 14,
@@ -42,7 +42,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: KILL_AFTER_WRITE,
-        description: "The service was killed right after its dependency had executed a message.",
+        description: "The test killed the service right after the dependency had executed a message.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 5,
@@ -51,7 +51,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "failed-write",
-        description: "A connection to the dependency was reset before a message arrived.",
+        description: "The test reset the connection to the dependency before a message arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 4,
@@ -60,7 +60,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "lost-write-response",
-        description: "The dependency executed a message, and its response was lost.",
+        description: "The dependency executed a message, but the test reset the connection instead of delivering the response.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 4,
@@ -69,7 +69,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: DEPENDENCY_OUTAGE,
-        description: "The dependency was unreachable for some seconds.",
+        description: "The dependency was unreachable for at least 5 s.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 6,
@@ -78,7 +78,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: WRITE_ERROR,
-        description: "The dependency answered one statement or request with an error: a deadlock, or HTTP status 503.",
+        description: "One statement or request to the dependency got an error: a deadlock from PostgreSQL, or status 503 from an HTTP API.",
         needs: &[Dependency],
         selection: Selection::DefaultWith("failed-write"),
         seconds: 4,
@@ -87,7 +87,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: KILL_BEFORE,
-        description: "The service was killed while its {step} request was on its way.",
+        description: "The test held back the service's {step} request, and killed the service. The request never arrived.",
         needs: &[],
         selection: Selection::Default,
         seconds: 1,
@@ -96,7 +96,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "kill-after-{step}",
-        description: "The service was killed right after its {step} request had succeeded.",
+        description: "The test killed the service right after its {step} request had succeeded.",
         needs: &[],
         selection: Selection::Default,
         seconds: 1,
@@ -105,7 +105,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "lost-{step}-response",
-        description: "The broker executed one {step} request, and its response was lost.",
+        description: "The broker executed one {step} request, but the test reset the connection instead of delivering the response.",
         needs: &[],
         selection: Selection::Default,
         seconds: 1,
@@ -114,7 +114,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "retry-{step}",
-        description: "One {step} request got a retriable error, and later ones succeeded.",
+        description: "One {step} request was not executed, and got a retriable error. Later ones succeeded.",
         needs: &[],
         selection: Selection::Default,
         seconds: 1,
@@ -150,7 +150,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "frozen-instance",
-        description: "An instance was paused, and went on after its partitions had moved.",
+        description: "The test paused the service with SIGSTOP, and resumed it after its partitions had moved to another member of the group.",
         needs: &[Step(JoinGroup)],
         selection: Selection::Default,
         seconds: 12,
@@ -159,7 +159,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "leader-kill",
-        description: "A leader was killed, and its partitions had none for as long as in Kafka.",
+        description: "The test killed a broker. Its partitions had no leader until the failover, which takes 9 s by default, as in Apache Kafka.",
         needs: &[],
         selection: Selection::Default,
         seconds: 10,
@@ -168,7 +168,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "no-offsets",
-        description: "The service was killed before its first commit, and more records arrived.",
+        description: "The group had no committed offsets. The test killed the service before its first commit, and wrote more records.",
         needs: &[Step(Fetch), Commits],
         selection: Selection::Default,
         seconds: 2,
@@ -177,7 +177,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "retention",
-        description: "Retention deleted inputs before the service had read them. It must process those that remain.",
+        description: "Retention deleted inputs before the service had read them. The service must process those that remain.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::OnRequest,
         seconds: 2,
@@ -187,8 +187,8 @@ pub(super) static KINDS: &[RoundKind] = &[
     // These come last, because the rules accept outputs without an input after a bad record.
     RoundKind {
         name: "repeated-input",
-        description: "Each input partition had a copy of a record. \
-            The service must skip it, or send it to a dead-letter topic.",
+        description: "Each input partition had one record twice. \
+            The service must skip the copy, or send it to a dead-letter topic.",
         needs: &[Step(Fetch), OwnFeed],
         selection: Selection::OnRequest,
         seconds: 1,

@@ -34,7 +34,7 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
     }
     let has_hit_batch = reject_within_batch(harness, dependency, max_statements).await?;
     if !has_hit_batch && max_statements == 0 {
-        let why = "the records caused no statement that an error can hit";
+        let why = "the service sent no SQL statement or HTTP request into which the test can inject an error";
         return Err(not_tested(harness, dependency, why));
     }
     if samples > MAX_SAMPLES || max_statements == MAX_MESSAGES {

@@ -72,7 +72,11 @@ async fn a_balance_that_is_too_high_or_too_low_fails() {
         .with(Mistake::AddsAgain)
         .test(&["kill-before-offset-commit"])
         .await;
-    assert_fails_with(&report, FindingKind::WrongAmount, "can come again");
+    assert_fails_with(
+        &report,
+        FindingKind::WrongAmount,
+        "can deliver a record again",
+    );
     let report = BALANCE
         .with(Mistake::IgnoresFailedWrites)
         .test(&["dependency-outage"])

@@ -27,14 +27,15 @@ const ONLY_NEW: &str = "waiting for new records; --from-beginning or --last 10 p
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev consume orders --from-beginning",
-    after_long_help = "With --from-beginning, --offset or --last, reading stops at the offset where the log ended at the start, unless --follow is given. \
-Without them, or with --offset end, only new records are read, until --max or Ctrl-C.\n\n\
-A time for --offset is @-5m, @2026-01-31, @2026-01-31T09:00:00 (UTC, unless it has a zone), or @MS since 1970.\n\n\
+    after_long_help = "By default, and with --offset end, the command prints only new records, until --max or Ctrl-C. \
+With --from-beginning, --last or another --offset, it prints the records that the topic already has, and then exits. \
+Add --follow to wait for new records too.\n\n\
+A time for --offset is @-5m, @2026-01-31, @2026-01-31T09:00:00 (UTC, unless it has a zone), or @ and the milliseconds since 1970.\n\n\
 With --group, the partitions are shared with the group's other consumers. Any client with the range assignor can join. \
-Reading starts at the committed offset; if there is none, at the first record with --from-beginning, otherwise at new records. \
-It continues until --max or Ctrl-C. Printed records are committed every half second and at the end.\n\n\
+Reading starts at the group's committed offset. A group without one reads only new records, unless you add --from-beginning. \
+Reading continues until --max or Ctrl-C. Printed records are committed every half second and at the end.\n\n\
 --format is a template with {topic} {partition} {offset} {timestamp} {key} {value} {headers} \\t and \\n, or the word json. \
-A template without these fields may use those of kcat and rpk: %t %p %o %k %h, %s or %v for the value, and %T or %d for the timestamp.\n\n\
+Instead of these fields, a template may use the placeholders of kcat and rpk: %t %p %o %k %h, %s or %v for the value, and %T or %d for the timestamp.\n\n\
 Exit codes:\n  0    ok\n  2    usage error\n  3    a partition had no leader for 10 s, or --timeout has passed\n  5    no such topic or partition, or the group rejected this consumer\n  6    no such cluster, or not running\n\n\
 Example:\n  chronik-dev consume orders --offset 10 --max 5 --format '{partition}@{offset} {key}={value}'"
 )]

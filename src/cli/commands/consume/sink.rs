@@ -119,7 +119,7 @@ impl<'a> Sink<'a> {
             "positions": positions,
         }));
         if self.limited && self.left == 0 {
-            let warning = format!("stopped after {MAX_IN_ENVELOPE} messages; use --max for more");
+            let warning = format!("stopped after {MAX_IN_ENVELOPE} records; use --max for more");
             return outcome.with_warnings(vec![warning]);
         }
         outcome

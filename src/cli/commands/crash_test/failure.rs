@@ -85,7 +85,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "name the output with --expect 'TOPIC -> postgres:TABLE.COLUMN'"
         }
         CrashTestError::NoInputFound(_) => {
-            "name its input with --feed TOPIC, or feed it through another way with --feed-command"
+            "name its input topic with --feed TOPIC; if its input does not come from Kafka, use --feed-command"
         }
         CrashTestError::RejectedInput(_) => {
             "put a record that it accepts into a file, and name that with --feed TOPIC=FILE; if it rejects ids of nine digits, give --expect and --first-id"
@@ -106,13 +106,13 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "check the rule and the service; if that field is a foreign key, write the records with --feed-command; if the ids are too long for the service, choose others with --first-id"
         }
         CrashTestError::Reset(_) => {
-            "the command of --reset must also succeed before the first test"
+            "the command of --reset must also succeed before the first test, when the tables may not exist yet"
         }
         CrashTestError::FeedCommand(_) => {
             "try it by hand with FEED_FIRST=123456789 FEED_COUNT=1; if that id is too long, choose another with --first-id; for a slow start, raise --timeout"
         }
         CrashTestError::DependencyDown { .. } => {
-            "start it first; in RELAY_PORT:PORT, its own port is the second; with Docker Desktop, its container must publish that port"
+            "start the dependency first; in RELAY_PORT:PORT, the second port is the dependency's own; with Docker Desktop, its container must publish that port"
         }
         CrashTestError::RelayPort { .. } => "the first port of --dependency must be a free one",
         CrashTestError::Runner(RunnerError::Process(_)) | CrashTestError::Process(_) => {
@@ -125,7 +125,7 @@ fn hint(error: &CrashTestError, log: &ServiceLog) -> Option<&'static str> {
             "the service must keep running; `chronik-dev run --faults` tests a command that ends"
         }
         CrashTestError::NotConnected(_) => {
-            "let it connect to $KAFKA_BOOTSTRAP_SERVERS, or for a fixed address stop the cluster that has it and use --port-base 9092; for a slow start, raise --timeout"
+            "let the service connect to $KAFKA_BOOTSTRAP_SERVERS; if its address is fixed, such as localhost:9092, stop whatever listens there and add --port-base 9092; for a slow start, raise --timeout"
         }
         CrashTestError::NotFetching(_) => {
             "does it subscribe to the input topic of the test, with the security protocol of the cluster? --topic creates other topics that it needs, and --timeout waits longer"

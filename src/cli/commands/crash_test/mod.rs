@@ -39,20 +39,23 @@ const MAX_FIRST_ID: u32 = 900_000_000;
 #[command(
     after_help = "Example:\n  chronik-dev crash-test -- ./service",
     after_long_help = "\
-CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. It is killed and started
-again many times. The first round that fails ends the test, and is explained in report/report.html.
+CMD is a service that connects to $KAFKA_BOOTSTRAP_SERVERS and never exits. The test starts a temporary
+cluster, writes records to the service's input topic, and runs in rounds. Each round injects one kind
+of fault, such as a kill of the service, and then checks the rules of --expect. The first round that
+fails ends the test, and is explained in report/report.html. The output of CMD is in report/service.log.
+
 Without --feed and --expect, the test guesses the inputs and the outputs. The table [crash-test] of
-chronik.toml can hold these options.
-If CMD is `docker run` or `docker compose up SERVICE`, the faults hit the container.
-The output of CMD is in report/service.log.
-Each instance has a number in $CHRONIK_INSTANCE and a free port in $CHRONIK_INSTANCE_PORT;
-the second one also has that port in $PORT and $SERVER_PORT.
+chronik.toml can hold these options. If CMD is `docker run` or `docker compose up SERVICE`, the faults
+hit the container.
+
+Some rounds run two instances of CMD at once. Each instance gets its number in $CHRONIK_INSTANCE and a
+free port in $CHRONIK_INSTANCE_PORT. The second instance also gets that port in $PORT and $SERVER_PORT.
 
 Exit codes:
   0  all rounds that apply have passed; the last line says if some could not be tested
   1  a round has failed
   5  the service did not start or connect
-  7  unknown: inputs are pending, or a fault did not hit the service
+  7  UNKNOWN: too little evidence, for example because a fault did not hit the service
 
 Examples:
   chronik-dev crash-test -- ./service
@@ -60,32 +63,32 @@ Examples:
   chronik-dev crash-test --feed orders=samples.jsonl --expect 'orders.id => postgres:invoices.order_id' --dependency DATABASE_URL -- npm start"
 )]
 pub(crate) struct Args {
-    /// Write numbered records to this topic: {"id": N} with the key N, or the samples in FILE, one on each line
+    /// The input topic to which the test writes records. Each is {"id": N} with the key N, or a copy of a line of FILE with a new id
     #[arg(long, value_name = "TOPIC[=FILE]")]
     feed: Vec<String>,
-    /// A shell command that writes $FEED_COUNT records, numbered from $FEED_FIRST
+    /// Create the input with this shell command instead. It must write $FEED_COUNT records, with ids from $FEED_FIRST on
     #[arg(long, value_name = "COMMAND", conflicts_with = "feed")]
     feed_command: Option<String>,
     /// The id of the first record. Use it if the service rejects the default ids, which have nine digits
     #[arg(long, value_name = "NUMBER")]
     first_id: Option<NonZeroU32>,
-    /// Create this topic too, or with other than 3 partitions. An output with a dot in its name needs this, unless the service creates it
+    /// Create this topic too, with 3 partitions unless you give a number. An output topic with a dot in its name needs this option, unless the service creates it
     #[arg(long, value_name = "NAME[:PARTITIONS]", value_parser = topic)]
     topic: Vec<(String, u32)>,
-    /// Run only these rounds after the first
+    /// Run only these rounds, such as kill-before-produce. The round no-fault always runs first
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
     only: Vec<Round>,
-    /// Also run these rounds: retention, repeated-input, malformed-input, tombstone, unknown-schema
+    /// Also run these optional rounds: retention, repeated-input, malformed-input, tombstone, unknown-schema
     #[arg(long, value_name = "ROUND", value_delimiter = ',', value_parser = round_of_crash_test)]
     also: Vec<Round>,
-    /// Inject faults between the service and a database or another TCP server: the variable that has its
-    /// address, such as DATABASE_URL, or 5433:5432 for a relay on port 5433
+    /// Inject faults between the service and a database or another TCP server. Name the environment variable that has
+    /// the server's address, such as DATABASE_URL. Or give 5433:5432, and let the service connect to port 5433 instead of 5432
     #[arg(long, value_name = "VARIABLE|PORT:[HOST:]PORT")]
     dependency: Vec<String>,
-    /// A shell command that empties the store of the service before the test
+    /// A shell command that empties the service's database or other store before the test
     #[arg(long, value_name = "COMMAND")]
     reset: Option<String>,
-    /// Longest wait for a start, a commit or another step of the service [default: 75s]
+    /// How long to wait at most for the service to start, to commit, or to take another step [default: 75s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
     #[command(flatten)]
@@ -284,7 +287,7 @@ impl Args {
                 let is_ordered = self.verdict.expect.iter().any(|rule| rule.in_order);
                 let is_chosen = is_ordered || self.topic.iter().any(|(chosen, _)| *chosen == name);
                 if !is_chosen && topic.partitions.take_if(|count| *count == 1).is_some() {
-                    printer.print_progress(format!("a rebalance needs several partitions, so topic {name} has {PARTITIONS}; --topic {name}:1 keeps one"));
+                    printer.print_progress(format!("a rebalance needs several partitions, so topic {name} has {PARTITIONS} in this test; --topic {name}:1 keeps one"));
                 }
                 self.topic
                     .push((name, *topic.partitions.get_or_insert(PARTITIONS)));

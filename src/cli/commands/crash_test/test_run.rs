@@ -51,14 +51,14 @@ pub(super) async fn test_and_check_ids(
         return Ok(report);
     }
     printer.print_progress(
-        "the service may reject ids of nine digits, so no-fault runs again with short ids",
+        "the service may reject ids of nine digits, so the round no-fault runs again with short ids",
     );
     test_run.feed.first_id = Some(SHORT_FIRST_ID);
     test_run.args.only = vec![Round::first()];
     test_run.args.also.clear();
     let outcome = match test_on_new_cluster(printer, test_run, &mut signals).await {
         Ok(repeated) if has_passed_all_rounds(&repeated) => return Ok(blame_long_ids(report)),
-        Ok(_) => "no-fault does not pass with short ids either".to_owned(),
+        Ok(_) => "the round no-fault does not pass with short ids either".to_owned(),
         Err(failure) if failure.exit == Exit::Interrupted => return Err(failure),
         Err(failure) => format!(
             "the test with short ids has ended early: {}",

@@ -311,7 +311,7 @@ fn leftovers(user_dirs: &UserDirs) -> Vec<Finding> {
     };
     let clusters = abandoned.into_iter().map(|(name, claimed)| {
         let path = claimed.dir().path().display();
-        let text = format!("the ephemeral cluster {name} was left behind in {path}");
+        let text = format!("the temporary cluster {name} was left behind in {path}");
         let fix = format!("chronik-dev down --cluster {name} --wipe; the next `up` removes it too");
         Finding::good("leftovers", text).with_problem(Severity::Poor, fix)
     });

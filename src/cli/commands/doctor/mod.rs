@@ -20,7 +20,8 @@ use crate::cli::output::render::Style;
 #[command(
     after_help = "Example:\n  chronik-dev doctor",
     after_long_help = "\
-Changes nothing. Checks the ports of the stored cluster or, if there is none, of the default plan.
+The checks change nothing. They include the ports of the cluster. If the cluster does not exist yet,
+they include the default ports instead.
 
 Exit codes:
   0  no problem that keeps a cluster from running

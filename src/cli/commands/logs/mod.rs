@@ -27,7 +27,8 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 #[command(
     after_help = "Example:\n  chronik-dev logs 2 -f --grep leader",
     after_long_help = "\
-SEL: 2 or node-2, 1,3, leader, follower, any, minority, majority, all
+SEL selects the nodes: one (2 or node-2), several (1,3), or one of the words leader, follower, any,
+minority, majority and all. `kill --help` explains these words.
 
 Exit codes:
   0  ok

@@ -36,12 +36,13 @@ const LONGEST: Duration = Duration::from_mins(10);
 #[command(
     after_help = "Example:\n  chronik-dev metrics leader --over 10s",
     after_long_help = "\
-SEL: 2 or node-2, 1,3, leader, leader:TOPIC/PARTITION, follower, any, minority, majority, all
+SEL selects the nodes: one (2 or node-2), several (1,3), leader:TOPIC/PARTITION, or one of the words
+leader, follower, any, minority, majority and all. `kill --help` explains these words.
 
 Every node is scraped eleven times during --over. Rates are averages over that time. Latencies
 come from histograms, so they are as exact as the buckets. Fetch latencies include the time that
-consumers wait for records. A star marks a latency since the node's start, because there was no
-request during --over.
+consumers wait for records. If there was no request during --over, the latency covers the time since
+the node started, and is marked with a star.
 
 With --export, nothing is scraped. DIR gets prometheus.yml with the cluster's targets,
 grafana/chronik-dev.json to import, and a README. Files that chronik-dev did not write, or that

@@ -25,7 +25,7 @@ macro_rules! long {
 Exit codes:
   0  done
   2  no such node, or an invalid fault
-  5  the cluster runs without relays, or without --client-links
+  5  the cluster has no relays (as with --direct), or a fault for clients needs `up --client-links`
   6  no such cluster, or not running
 
 Example:
@@ -42,7 +42,7 @@ Example:
 Exit codes:
   0  done
   2  no such node, or an invalid fault
-  5  the cluster runs without relays, or without --client-links
+  5  the cluster has no relays (as with --direct), or a fault for clients needs `up --client-links`
   6  no such cluster, or not running
 
 Examples:
@@ -66,7 +66,9 @@ enum NetCommand {
     /// Separate groups of nodes from each other
     #[command(after_help = "Example:\n  chronik-dev net partition 1,2 3", after_long_help = long!("net partition 1,2 3 --for 30s"))]
     Partition {
-        /// Groups of nodes, such as 1,2 3; a node in no group is isolated
+        /// Groups of nodes: 1,2 3 separates nodes 1 and 2 from node 3
+        ///
+        /// A node that is in no group is separated from all other nodes.
         #[arg(value_name = "GROUP", required = true)]
         groups: Vec<String>,
         #[command(flatten)]
@@ -75,7 +77,10 @@ enum NetCommand {
     /// Drop all traffic in one direction
     #[command(after_help = "Example:\n  chronik-dev net cut 1..2", after_long_help = long!("net cut 1..2 --for 30s"))]
     Cut {
-        /// Sender and receiver: 1..2, client..leader, or client:NAME..2 for a client id or group
+        /// Sender and receiver, such as 1..2 or client..leader
+        ///
+        /// `client` means all clients. `client:NAME`, as in client:billing..2, means those with this client id or consumer
+        /// group.
         #[arg(value_name = "A..B")]
         ends: String,
         #[command(flatten)]
@@ -84,7 +89,10 @@ enum NetCommand {
     /// Delay traffic in both directions
     #[command(after_help = "Example:\n  chronik-dev net slow 1=2 200ms", after_long_help = long!("net slow 1=2 200ms --for 30s"))]
     Slow {
-        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
+        /// The two ends, such as 1=2 or client=leader
+        ///
+        /// `client` means all clients. `client:NAME`, as in client:billing=all, means those with this client id or consumer
+        /// group.
         #[arg(value_name = "A=B")]
         ends: String,
         /// Delay in each direction, such as 200ms
@@ -96,13 +104,19 @@ enum NetCommand {
     /// Reset existing and new connections
     #[command(after_help = "Example:\n  chronik-dev net reset client=all --for 1s", after_long_help = long!("net reset client=all --for 1s"))]
     Reset {
-        /// The two ends: 1=2, client=leader, or client:NAME=all for a client id or group
+        /// The two ends, such as 1=2 or client=leader
+        ///
+        /// `client` means all clients. `client:NAME`, as in client:billing=all, means those with this client id or consumer
+        /// group.
         #[arg(value_name = "A=B")]
         ends: String,
         #[command(flatten)]
         common: Common,
     },
-    /// Execute a request, and reset the connection instead of the response; once by default
+    /// Let a request succeed, but lose its response
+    ///
+    /// The node executes the request. The client's connection is then reset, so the client cannot tell whether the
+    /// request has succeeded. The fault hits one request, unless you add --count or --for.
     #[command(after_help = "Example:\n  chronik-dev net lose-response produce", after_long_help = long!("net lose-response produce"))]
     LoseResponse {
         #[command(flatten)]
@@ -110,7 +124,11 @@ enum NetCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Deliver a request after its retry and the client's next write; once by default
+    /// Hold a request back, and deliver it after its retry
+    ///
+    /// The client's connection is reset, so the client sends the request again. The node gets the original request
+    /// after that retry and the client's next write, as in KAFKA-17754. The fault hits one request, unless you add
+    /// --count or --for.
     #[command(after_help = "Example:\n  chronik-dev net deliver-late end-txn", after_long_help = long!("net deliver-late end-txn"))]
     DeliverLate {
         #[command(flatten)]
@@ -118,7 +136,9 @@ enum NetCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Answer requests with an error
+    /// Answer requests with a Kafka error code
+    ///
+    /// The fault hits every request of that kind until you heal it, unless --count or --for ends it earlier.
     #[command(after_help = "Example:\n  chronik-dev net fail produce NOT_ENOUGH_REPLICAS --count 5", after_long_help = long!("net fail produce NOT_ENOUGH_REPLICAS --count 5"))]
     Fail {
         #[command(flatten)]
@@ -129,14 +149,14 @@ enum NetCommand {
         #[command(flatten)]
         common: Common,
     },
-    /// Remove all link faults
+    /// End all network faults
     #[command(
         after_help = "Example:\n  chronik-dev net heal",
         after_long_help = "\
 Exit codes:
   0  done
   2  usage error
-  5  the cluster runs without relays, or without --client-links
+  5  the cluster has no relays (as with --direct), or a fault for clients needs `up --client-links`
   6  no such cluster, or not running
 
 Example:

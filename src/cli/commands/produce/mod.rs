@@ -50,7 +50,7 @@ const STORAGE_ERROR: ErrorCode = ErrorCode(56);
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  echo 'alice:hello' | chronik-dev produce orders --key-separator :",
-    after_long_help = "Records with a key go to the same partition as with Kafka's own clients, records without a key to all partitions in turn. \
+    after_long_help = "Records with a key go to the same partition as with Kafka's own clients. Records without a key go to all partitions in turn. \
 Each batch is retried for up to a minute. With --acks all, the producer is idempotent. \
 A batch that is too large for the topic is split. A single record that is too large ends the command.\n\n\
 Exit codes:\n  0    all records were acked\n  1    some records were not acked\n  2    usage error\n  5    no such topic or partition\n  6    no such cluster, or not running\n  130  interrupted\n\n\
@@ -144,7 +144,7 @@ fn unopened(args: &Args, target: &Target, error: OpenError) -> Failure {
         }
         OpenError::NoIdentity(source) | OpenError::Unreachable(source) => {
             let message = format!(
-                "no majority of the brokers answers: no message was sent to topic {:?}",
+                "no majority of the brokers answers: no record was sent to topic {:?}",
                 args.topic
             );
             Failure::new(Exit::Failed, "NOT_DELIVERED", message)
@@ -413,7 +413,7 @@ impl ProduceRun {
     ) -> CommandResult {
         let data = self.data(args);
         if let Some(large) = self.too_large {
-            let acked = format_count(self.acked(), "message");
+            let acked = format_count(self.acked(), "record");
             return Err(large
                 .failure(&args.topic, limit.as_deref())
                 .fact(format!(
@@ -425,7 +425,7 @@ impl ProduceRun {
             let lost = self.number - self.acked();
             let of = self.number;
             let message = format!(
-                "{lost} of {of} messages were not acked by topic {:?}",
+                "{lost} of {of} records were not acked by topic {:?}",
                 args.topic
             );
             let failure = Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(data);
@@ -444,7 +444,7 @@ impl ProduceRun {
             }
             .hint(target.status_hint()));
         }
-        let acked = format!("{} acked", format_count(self.number, "message"));
+        let acked = format!("{} acked", format_count(self.number, "record"));
         if let Some(why) = &self.invalid_line {
             return Err(Failure::usage(format!("line {}: {why}", self.lines))
                 .fact(format!("{acked} before it; later records were not sent"))

@@ -53,21 +53,26 @@ impl SizeChoice {
 #[command(
     after_help = "Example:\n  chronik-dev scenario leader-failover\n  chronik-dev scenario all --report out",
     after_long_help = "\
-By default, each scenario starts a new cluster on free ports and removes it at the end. With
---cluster, it uses a running cluster and undoes its own faults at the end; the effects of yours
-count for the verdict. With --bootstrap, scenarios that inject no faults run against any
-Kafka-compatible cluster.
-With --fault-commands the others do, too, with the limits of --engine (default: kafka).
+A scenario is a built-in test of the brokers, with its own producers and consumers. By default, each
+scenario starts a temporary cluster on free ports, and removes that cluster at the end.
+
+With --cluster, the scenario injects its faults into your running cluster, and heals them at the
+end. Do not inject faults yourself meanwhile, because their effects count for the verdict.
+
+With --bootstrap, the scenario tests any Kafka-compatible cluster. Only the scenarios without a
+fault can run there, unless --fault-commands says how to kill and start the brokers. With
+--fault-commands, the time limits and checks are those for Apache Kafka, unless --engine names
+another engine.
 
 Exit codes (the first that applies):
   130  interrupted
   70   bug in chronik-dev
-  1    a scenario failed, an invariant was violated, or records were lost as the settings allow
+  1    a scenario failed, or records were lost (even if a setting such as --acks 1 allows that)
   7    unknown: too little data to decide, or the machine was too slow
   0    all passed
-Before the first scenario:
+Exit codes if no scenario could start:
   2    usage error
-  5    a port or another precondition
+  5    a port is taken, or another precondition is not met
   6    no such cluster, or not running
 
 Examples:
@@ -76,49 +81,54 @@ Examples:
   chronik-dev scenario topic-replication --bootstrap localhost:9092"
 )]
 pub(crate) struct Args {
-    /// Scenario names, or all
+    /// Scenario names, or `all`; --list shows the choices
     #[arg(value_name = "NAME", required_unless_present = "list")]
     names: Vec<String>,
     /// List the scenarios, and run none
     #[arg(long)]
     pub list: bool,
-    /// Include every scenario in `all`
+    /// Let `all` run every scenario, not only the main ones
     #[arg(long)]
     extended: bool,
-    /// Number of runs of each scenario; shows the spread of the metrics
+    /// Run each scenario N times, to see how much its metrics vary
     #[arg(long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub runs: u32,
-    /// Number of runs at the same time, each on a new cluster [default: one for each core, at most 4; 1 with --runs]
+    /// How many scenarios run at the same time, each on its own cluster
+    ///
+    /// The default is one for each core, but at most 4. With --runs, the default is 1, so that the runs do not slow each
+    /// other down.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64), conflicts_with_all = ["cluster", "bootstrap"])]
     jobs: Option<u16>,
-    /// Seed of all random choices [default: random]
+    /// Repeat the random choices of the run that had this seed
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
-    /// Duration of the scenario chaos [default: 30s]
+    /// How long the scenario `chaos` runs; the others do not take this option [default: 30s]
     #[arg(long = "for", value_name = "DURATION", value_parser = parse_fault_duration)]
     lasting: Option<Duration>,
-    /// Records per phase; for topic-replication, records to send
+    /// Records that must be acked in each phase of a scenario, such as before and after the fault
+    ///
+    /// For the scenario `topic-replication`, this is the total number of records.
     #[arg(long, default_value_t = defaults::SCENARIO_MESSAGES, value_name = "N",
           value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     pub messages: u64,
-    /// Records a second of the main producers, for each partition [default: what the cluster carries, at most 1000]
+    /// Records per second that the main producers send to each partition [default: as many as the cluster can take, at most 1000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(10..=100_000))]
     pub rate: Option<u32>,
     /// Value size of each record in bytes
     #[arg(long, default_value_t = defaults::SCENARIO_SIZE, value_name = "BYTES",
           value_parser = clap::value_parser!(u32).range(40..=100_000))]
     pub size: u32,
-    /// Use this running chronik-dev cluster
+    /// Test this running chronik-dev cluster, instead of a temporary one
     #[arg(long, value_name = "NAME", conflicts_with = "bootstrap")]
     pub cluster: Option<ClusterName>,
-    /// Brokers of any Kafka-compatible cluster
+    /// Test the Kafka-compatible cluster at these addresses, instead of a temporary one
     #[arg(long, value_name = "HOST:PORT,...")]
     pub bootstrap: Option<String>,
-    /// TOML file with the shell commands that kill, stop, start, pause and resume those brokers
+    /// TOML file with the shell commands that kill, stop, start, pause and resume the brokers of --bootstrap
     #[arg(long, value_name = "FILE", requires = "bootstrap")]
     pub fault_commands: Option<PathBuf>,
-    /// Required acknowledgements; with 1, other engines may lose records
+    /// The producers' setting `acks`. With 1, another engine such as Apache Kafka may lose records in a failover
     #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_parser())]
     pub acks: Acks,
     #[command(flatten)]

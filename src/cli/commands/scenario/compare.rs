@@ -38,10 +38,11 @@ const COLD_START: &str =
 #[command(
     after_help = "Example:\n  chronik-dev compare leader-failover --engine chronik,kafka",
     after_long_help = "\
-Each engine runs the scenario, graceful-shutdown and `bench`, each on three new nodes.
-The rate is the best of five runs of `bench`; memory is measured after them.
+Each engine gets three tests: the scenario that you name, the scenario graceful-shutdown, and
+`bench`. Each test runs on three new nodes. The rate in the table is the best of five runs of
+`bench`, and memory is measured after those runs.
 
-Exit codes: those of `scenario`, for the worst result.
+Exit codes: the same as for `scenario`. The engine with the worst result decides.
 
 Example:
   chronik-dev compare leader-failover --engine chronik,kafka --engine-home ~/kafka_2.13-4.1.1"

@@ -24,7 +24,7 @@ use crate::cli::context::engine;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::Style;
+use crate::cli::output::render::{Style, Table};
 
 /// Runs the selected scenarios, or lists all with `--list`. Fails if the arguments do not fit the cluster, a
 /// run cannot be completed, or a report cannot be written.
@@ -158,35 +158,30 @@ fn fault_commands(printer: Printer, file: &Path) -> Result<FaultCommands, Failur
 }
 
 fn list(style: Style) -> Outcome {
-    let rows = catalog::ALL.iter().map(|scenario| {
-        let all = if scenario.is_extended {
-            "extended"
-        } else {
-            "all"
-        };
-        (scenario, all)
-    });
-    let data: Vec<_> = rows
-        .clone()
-        .map(|(scenario, all)| {
+    let data: Vec<_> = catalog::ALL
+        .iter()
+        .map(|scenario| {
             json!({
                 "name": scenario.name,
                 "what": scenario.summary,
-                "in": all,
+                "in": if scenario.is_extended { "extended" } else { "all" },
                 "needs_faults": scenario.injects_faults(),
             })
         })
         .collect();
-    let lines = rows.map(|(scenario, all)| {
-        let name = format!("{:<22}", scenario.name);
-        let all = format!("{all:<9}");
-        format!(
-            "{} {} {}",
-            style.cyan(&name),
-            style.dim(&all),
-            scenario.summary
-        )
-    });
-    let text = lines.collect::<Vec<_>>().join("\n");
+    let mut table = Table::new(&["SCENARIO", "PART OF", "WHAT IT DOES"]);
+    for scenario in catalog::ALL {
+        let part_of = if scenario.is_extended {
+            "all --extended"
+        } else {
+            "all"
+        };
+        table.add_row([
+            style.cyan(scenario.name),
+            style.dim(part_of),
+            scenario.summary.to_owned(),
+        ]);
+    }
+    let text = table.text();
     Outcome::new(json!(data)).with_text(text)
 }

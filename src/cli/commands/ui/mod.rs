@@ -25,9 +25,11 @@ use crate::cli::output::printer::{Format, Printer};
 #[command(
     after_help = "Example:\n  chronik-dev ui",
     after_long_help = "\
-Keys stop, kill, pause, restart and isolate the selected node, end all faults and run a scenario.
-The last lines show the equivalent commands. The chart of acks counts the committed records of all
-clients. `q` quits, and the cluster keeps running.
+With single keys, you can stop, kill, pause, restart or isolate the selected node, end all faults,
+or run a scenario. The bottom of the screen shows the command that does the same as your key. The
+chart of acks counts the committed records of all clients.
+
+`q` quits, and the cluster keeps running.
 
 Exit codes:
   0  quit; the cluster keeps running

@@ -44,15 +44,16 @@ const LOOK_AGAIN: Duration = Duration::from_millis(5);
 #[command(
     after_help = "Example:\n  chronik-dev up --nodes 3",
     after_long_help = "\
-CHRONIK_<FLAG> sets any flag (CHRONIK_NODES=5). A flag on the command line overrides it.
-Both override the project file, chronik.toml, which can also declare topics and their records.
+Each option can also be set by an environment variable, such as CHRONIK_NODES=5. The command line
+overrides the variable, and both override the project file, chronik.toml. That file can also declare
+topics and their first records.
 
 Exit codes:
   0    the cluster was ready, then stopped by `down` or one Ctrl-C; with -d: it is ready
-  2    usage error, or the options contradict the stored cluster
+  2    usage error, or the cluster already exists with other options, such as another --nodes
   3    not ready within --timeout
   4    a node exited while starting
-  5    a port, a directory or another precondition
+  5    a port is taken, a directory cannot be used, or another precondition is not met
   8    the cluster directory is locked and its supervisor does not answer
   130  interrupted before it was ready, or killed by a second Ctrl-C
 
@@ -71,26 +72,29 @@ pub(crate) struct Args {
     /// Run in the background; return when the cluster is ready
     #[arg(short, long, env = "CHRONIK_DETACH", value_parser = FalseyValueParser::new())]
     detach: bool,
-    /// Remove all data when the cluster stops
+    /// Start a temporary cluster, removed when it stops
+    ///
+    /// Its data is removed with it. Without this option, `up` starts a stored cluster, whose data stays on disk for
+    /// the next `up`.
     #[arg(long, env = "CHRONIK_EPHEMERAL", value_parser = FalseyValueParser::new(),
           conflicts_with = "data_dir")]
     ephemeral: bool,
     /// Store the cluster in this directory
     #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Disable search; the browser page still works
+    /// Turn off the search of records; the rest of the browser page still works
     #[arg(long, env = "CHRONIK_NO_SEARCH", value_parser = FalseyValueParser::new())]
     no_search: bool,
-    /// Nodes that must be ready
+    /// Which nodes must be ready before the cluster counts as started
     #[arg(long, env = "CHRONIK_WAIT", value_enum, default_value_t = AwaitedNodes::All, value_name = "WHO")]
     wait: AwaitedNodes,
-    /// Time limit for becoming ready [default: 60s, or that of the engine]
+    /// How long to wait until the cluster is ready [default: 60s, or the limit in the engine's file]
     #[arg(long, env = "CHRONIK_TIMEOUT", value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
-    /// Connect nodes directly, without the relays that `net` needs
+    /// Connect the nodes directly, instead of through relays (TCP proxies). `net` then cannot inject faults between them
     #[arg(long, env = "CHRONIK_DIRECT", value_parser = FalseyValueParser::new())]
     direct: bool,
-    /// Show the dashboard; on exit it asks whether to stop the cluster
+    /// Open the dashboard; quitting it asks whether to stop the cluster
     #[arg(long, env = "CHRONIK_UI", value_parser = FalseyValueParser::new(),
           conflicts_with_all = ["detach", "dry_run"])]
     ui: bool,
@@ -130,7 +134,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     if let Ok(removed) = remove_abandoned(&user_dirs()) {
         for name in removed {
             printer.print_progress(format!(
-                "removed ephemeral cluster {name}, whose supervisor no longer runs"
+                "removed temporary cluster {name}, whose supervisor no longer runs"
             ));
         }
     }

@@ -183,7 +183,7 @@ pub(crate) fn table(hits: &[Hit], searched_topic: &str, style: Style) -> String 
         .map(|hit| or_dash(hit.key.as_deref().map(shown)))
         .collect();
     let (key_width, document_width) = widths(&records, &keys, style.columns());
-    let mut table = Table::new(&["RECORD", "TIME", "KEY", "DOCUMENT"]);
+    let mut table = Table::new(&["RECORD", "TIME", "KEY", "VALUE"]);
     for ((hit, record), key) in hits.iter().zip(records).zip(keys) {
         let document = document::format_highlighted(&hit.document, &hit.highlight);
         table.add_row([
@@ -196,7 +196,7 @@ pub(crate) fn table(hits: &[Hit], searched_topic: &str, style: Style) -> String 
     table.text()
 }
 
-/// Widths of the columns KEY and DOCUMENT. The other columns are never shortened.
+/// Widths of the columns KEY and VALUE. The other columns are never shortened.
 fn widths(records: &[String], keys: &[String], columns: Option<u16>) -> (usize, usize) {
     let widest = |texts: &[String]| texts.iter().map(|text| measure_text_width(text)).max();
     let key = widest(keys)

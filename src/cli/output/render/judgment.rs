@@ -101,7 +101,10 @@ fn counts(counts: &Counts) -> String {
         ("read back from every replica", counts.read),
         ("lost", counts.lost),
         ("duplicated", counts.duplicated),
-        ("duplicated as allowed", counts.duplicates_allowed),
+        (
+            "duplicated by retries without idempotence (allowed)",
+            counts.duplicates_allowed,
+        ),
         ("reordered", counts.reordered),
         ("of unknown outcome", counts.unknown),
     ];
@@ -124,7 +127,11 @@ fn violations(verdict: &InvariantReport, style: Style) -> String {
     lines.extend(named.iter().map(|one| name(one, style)));
     if verdict.broken > shown {
         let more = verdict.broken - shown;
-        lines.push(style.dim(&format!("  and {more} more of {}", verdict.invariant)));
+        lines.push(style.dim(&format!(
+            "  and {} of {}",
+            super::format_count(more, "more violation"),
+            verdict.invariant
+        )));
     }
     lines.join("\n")
 }

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::progress::refusal_text;
 use super::{Style, Table, Tone};
 use crate::cli::output::advice::command;
+use crate::cli::output::printer::Verbosity;
 
 /// `status` and `doctor` show this many denials, and as many missing features.
 const MAX_LISTED_REFUSALS: usize = 5;
@@ -35,31 +36,12 @@ pub(crate) fn unlisted_refusals(status: &ClusterStatus) -> Option<String> {
     })
 }
 
-/// Describes a cluster: a headline, its nodes, and its faults and problems.
-pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
-    let leader = leader(status);
-    let links = if status.direct { ", links direct" } else { "" };
-    let kind = if status.ephemeral { ", ephemeral" } else { "" };
-    let engine = status
-        .engine
-        .as_ref()
-        .map_or_else(String::new, |name| format!(", engine {name}"));
-    let version = status
-        .engine_version
-        .as_deref()
-        .map_or_else(String::new, |version| format!(" {}", escape(version)));
-    let sync = status
-        .storage_sync
-        .as_ref()
-        .map_or_else(String::new, |mode| format!(", storage.sync={mode}"));
-    let mut parts = vec![format!(
-        "{} cluster {}, {leader}, {}/{} nodes ready{engine}{version}{links}{kind}{sync}\nbootstrap {}",
-        style.tone(cluster_state(status.state)),
-        status.cluster,
-        status.ready_nodes(),
-        status.nodes.len(),
-        status.bootstrap
-    )];
+/// Describes a cluster: a headline, its nodes, and its faults and problems. `--verbose` adds columns to the nodes.
+pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity) -> String {
+    let mut parts = vec![
+        headline(status, style),
+        format!("bootstrap {}", status.bootstrap),
+    ];
     parts.extend(
         status
             .container_bootstrap
@@ -72,7 +54,7 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
         .first()
         .and_then(|first| first.ports.registry_address());
     parts.extend(registry.map(|address| format!("schema registry http://{address}")));
-    parts.push(nodes(status, style));
+    parts.push(nodes(status, style, verbosity));
     let faults = status.faults.iter().map(|fault| {
         let ends = describe_fault_duration(&status.cluster, fault);
         format!("{} {} ({ends})", style.yellow("fault:"), fault.fault)
@@ -106,6 +88,44 @@ pub(crate) fn status(status: &ClusterStatus, style: Style) -> String {
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
     parts.join("\n")
+}
+
+fn headline(status: &ClusterStatus, style: Style) -> String {
+    let kind = if status.ephemeral {
+        "temporary cluster"
+    } else {
+        "cluster"
+    };
+    let mut facts = vec![
+        format!(
+            "{} {kind} {}",
+            style.tone(cluster_state(status.state)),
+            status.cluster
+        ),
+        leader(status),
+        format!(
+            "{}/{} nodes ready",
+            status.ready_nodes(),
+            status.nodes.len()
+        ),
+    ];
+    if let Some(name) = &status.engine {
+        let version = status
+            .engine_version
+            .as_deref()
+            .map(|version| format!(" {}", escape(version)));
+        facts.push(format!("engine {name}{}", version.unwrap_or_default()));
+    }
+    if status.direct {
+        facts.push(String::from("no relays between nodes"));
+    }
+    facts.extend(
+        status
+            .storage_sync
+            .as_ref()
+            .map(|mode| format!("storage.sync={mode}")),
+    );
+    facts.join(", ")
 }
 
 fn loss_notes(status: &ClusterStatus) -> Vec<String> {
@@ -158,31 +178,52 @@ pub(crate) fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
     command(cluster, &words)
 }
 
+/// The heading of a column of `status`, and the function that computes its cells.
+type NodeColumn = (&'static str, fn(&NodeView, Style) -> String);
+
 /// The most important columns come first, because a narrow terminal cuts the last ones.
-fn nodes(status: &ClusterStatus, style: Style) -> String {
-    let mut table = Table::new(&[
-        "NODE", "STATE", "ROLE", "TERM", "LAG", "LED", "KAFKA", "METRICS", "SEARCH", "PID", "RAFT",
-        "APPLIED", "RESTARTS",
-    ]);
-    for node in &status.nodes {
-        let load = node.load.as_ref();
-        table.add_row([
-            node.name.clone(),
-            style.tone(node_state(node)),
-            role_label(node.role),
-            or_dash(node.term),
-            or_dash(load.and_then(|load| load.lag)),
-            or_dash(load.map(|load| format!("{}/{}", load.led, load.partitions))),
-            node.ports.kafka.to_string(),
-            or_dash(node.ports.metrics),
-            or_dash(node.ports.search),
-            or_dash(node.pid),
-            node.ports.raft.to_string(),
-            or_dash(node.applied),
-            node.restarts.to_string(),
-        ]);
+const NODE_COLUMNS: &[NodeColumn] = &[
+    ("NODE", |node, _| node.name.clone()),
+    ("STATE", |node, style| style.tone(node_state(node))),
+    ("METADATA ROLE", |node, _| role_label(node.role)),
+    ("PARTITIONS LED", |node, _| {
+        or_dash(
+            node.load
+                .as_ref()
+                .map(|load| format!("{} of {}", load.led, load.partitions)),
+        )
+    }),
+    ("RECORDS BEHIND", |node, _| {
+        or_dash(node.load.as_ref().and_then(|load| load.lag))
+    }),
+    ("KAFKA PORT", |node, _| node.ports.kafka.to_string()),
+];
+
+const VERBOSE_NODE_COLUMNS: &[NodeColumn] = &[
+    ("METRICS PORT", |node, _| or_dash(node.ports.metrics)),
+    ("SEARCH PORT", |node, _| or_dash(node.ports.search)),
+    ("RAFT PORT", |node, _| node.ports.raft.to_string()),
+    ("PID", |node, _| or_dash(node.pid)),
+    ("RESTARTS", |node, _| node.restarts.to_string()),
+    ("RAFT TERM", |node, _| or_dash(node.term)),
+    ("APPLIED INDEX", |node, _| or_dash(node.applied)),
+];
+
+fn nodes(status: &ClusterStatus, style: Style, verbosity: Verbosity) -> String {
+    let table = |columns: &[NodeColumn]| {
+        let headings: Vec<&str> = columns.iter().map(|(heading, _)| *heading).collect();
+        let mut table = Table::new(&headings);
+        for node in &status.nodes {
+            table.add_row(columns.iter().map(|(_, cell)| cell(node, style)));
+        }
+        table.render_to_fit(style)
+    };
+    if verbosity < Verbosity::Verbose {
+        return table(NODE_COLUMNS);
     }
-    table.render_to_fit(style)
+    // One table with all columns would not fit a terminal.
+    let details = [&NODE_COLUMNS[..1], VERBOSE_NODE_COLUMNS].concat();
+    format!("{}\n\n{}", table(NODE_COLUMNS), table(&details))
 }
 
 /// The color tone and the label, such as `◐ degraded`, that display a cluster's state.

@@ -252,7 +252,7 @@ impl Cluster {
         let members = group
             .committed_members(term)
             .await
-            .ok_or("no majority confirms the members of the group")?;
+            .ok_or("no majority confirms the partition's set of replicas")?;
         let step = if planted(Bug::CancelledMoveLosesVoters)
             && (partition.is_move_cancelled() || !partition.reassignment.is_active())
         {
@@ -315,7 +315,7 @@ impl Cluster {
         let deadline = Instant::now() + PROPOSE_TIMEOUT;
         let ended = self.propose(&command, deadline).await;
         ended.map_err(|code| format!("the end of the move was not stored: {code}"))?;
-        tracing::info!(group = %id, "moved the replicas");
+        tracing::info!(partition = %id, "finished the reassignment of the partition");
         Ok(())
     }
 }

@@ -80,7 +80,9 @@ impl Recoverer {
                 None | Some(KnownTo::AllThatAnswer) => return Ok(()),
                 Some(KnownTo::AllMembers) if is_late => return Ok(()),
                 Some(KnownTo::SomeMembers) if is_late => {
-                    return Err(io::Error::other("a member lacks the newest metadata"));
+                    return Err(io::Error::other(
+                        "a node with a replica lacks the newest metadata",
+                    ));
                 }
                 Some(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }

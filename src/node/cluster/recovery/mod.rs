@@ -150,7 +150,7 @@ fn log_failures(results: Vec<(GroupId, io::Result<()>)>) -> Option<(GroupId, io:
     let mut last = None;
     for (id, result) in results {
         if let Err(error) = result {
-            tracing::warn!(group = %id, %error, "the replica cannot recover yet");
+            tracing::warn!(partition = %id, %error, "the replica cannot recover yet");
             last = Some((id, error));
         }
     }
@@ -206,7 +206,7 @@ impl Recoverer {
                     log_end: best_log_end(group, &reports),
                 }),
                 (None, Some(term)) if knows_members => {
-                    tracing::warn!(group = %id, "no replica can be elected; continuing with this log");
+                    tracing::warn!(partition = %id, "no replica can be elected; making all replicas voters, and continuing with this node's copy of the log");
                     results.push((id, group.force_voters(term, replica.own.last).await));
                 }
                 (None, None) if self.is_stuck(id, &replica) => {

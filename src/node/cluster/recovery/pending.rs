@@ -90,7 +90,7 @@ impl Recoverer {
         if let Some(end) = target.end {
             let last = group.log().state().last;
             let kept = group.log().log_end();
-            tracing::info!(group = %id, ?end, ?last, kept, "the replica has recovered");
+            tracing::info!(partition = %id, target_entry = ?end, last_entry = ?last, log_end_offset = kept, "the replica has recovered");
         }
         Ok(())
     }

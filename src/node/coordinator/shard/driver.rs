@@ -103,12 +103,12 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         suspended: &mut Option<SuspendedCoordinator<M>>,
     ) -> i64 {
         self.state.send_replace(CoordinatorState::Loading);
-        let partition = self.log.group().partition;
+        let partition = self.log.group();
         let began = Instant::now();
         let mut retry = Retry::default();
         while let Err(error) = self.replay_new_records(&mut standby).await {
             retry.record_failure("load the coordinator", self.log.group(), error);
-            tracing::warn!(partition, %error, "cannot load {}; will retry", M::CONTENT);
+            tracing::warn!(%partition, %error, "the coordinator cannot load its {}; will retry", M::CONTENT);
             tokio::time::sleep(limits::LOAD_RETRY).await;
         }
         let StandbyCoordinator {
@@ -122,7 +122,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             coordinator.resume(before.retained, now());
         }
         let took = began.elapsed();
-        tracing::info!(partition, epoch, ?took, "loaded {}", M::CONTENT);
+        tracing::info!(%partition, leader_epoch = epoch, ?took, "became a coordinator of {}", M::CONTENT);
         *self.lock() = Some(ActiveCoordinator {
             epoch,
             coordinator,

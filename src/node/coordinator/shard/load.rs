@@ -143,7 +143,6 @@ fn replay_record<M: StateMachine>(
     };
     if let Err(error) = coordinator.replay(logged, mode, now()) {
         let offset = record.offset;
-        let content = M::CONTENT;
-        tracing::error!(offset, %error, content, "cannot read a record; skipped it");
+        tracing::error!(offset, %error, "the coordinator of {} skipped a record that it cannot read", M::CONTENT);
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn add(families: &mut MetricFamilies, sources: &StatusSources, status
         ),
         (
             "chronik_metadata_term",
-            "Term of the metadata group.",
+            "Raft term of the metadata log.",
             status.metadata.term,
         ),
         (
@@ -41,7 +41,7 @@ pub(super) fn add(families: &mut MetricFamilies, sources: &StatusSources, status
         ),
         (
             "chronik_leader_changes_total",
-            "Leader changes in this node's Raft groups, including each group's first leader.",
+            "Leader changes of this node's partitions and of the metadata log, including the first leader of each.",
             elections.leader_count(),
         ),
         (
@@ -80,7 +80,7 @@ fn add_metadata_role(families: &mut MetricFamilies, sources: &StatusSources, sta
         ReplicaRole::Follower
     };
     let roles = ROLES.map(|(role, name)| ([("role", name.to_owned())], f64::from(role == own)));
-    let help = "1 for this node's role in the metadata group.";
+    let help = "1 for this node's role as a replica of the metadata log.";
     families.add_all("chronik_metadata_role", help, roles);
 }
 

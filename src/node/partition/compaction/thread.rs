@@ -82,7 +82,7 @@ fn run(jobs: &Receiver<CompactionJob>) {
     while let Ok(job) = jobs.recv() {
         let result = pass::run(&job.log, &job.producers, job.segment_bytes);
         if let Err(error) = &result {
-            tracing::warn!(group = %job.log.id(), %error, "cannot compact a partition; will retry");
+            tracing::warn!(partition = %job.log.id(), %error, "cannot compact the partition; will retry");
         }
         let _ = job.state.0.set(result);
     }

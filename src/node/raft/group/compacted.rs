@@ -75,7 +75,7 @@ impl RaftGroup {
             let staged = copy.clone();
             blocking(move || log.stage_copy(staged)).await?;
             if !copy.segments.is_empty() {
-                tracing::info!(group = %self.id, %leader, "copied the leader's compacted segments");
+                tracing::info!(partition = %self.id, %leader, "copied the leader's compacted segments");
             }
             Ok(self.raft.install_full_snapshot(vote, snapshot).await?)
         };

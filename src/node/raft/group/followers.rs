@@ -68,7 +68,7 @@ impl RaftGroup {
             .map_or(recovery::NO_CANDIDATE, |voter| voter.0);
         let request = VoteRequest::new(Vote::new(status.term + 1, target), last);
         if let Err(error) = self.vote_despite_lease(request).await {
-            tracing::warn!(group = %self.id, %error, "cannot end the leadership");
+            tracing::warn!(partition = %self.id, %error, "cannot step down as the leader");
         }
     }
 }

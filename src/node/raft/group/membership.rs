@@ -217,7 +217,7 @@ impl RaftGroup {
         self.raft
             .change_membership_if(request, false, preconditions)
             .await?;
-        tracing::info!(group = %self.id, ?change, "changed the members");
+        tracing::info!(partition = %self.id, ?change, "changed the set of replicas");
         Ok(())
     }
 

@@ -57,7 +57,7 @@ pub(crate) struct AppliedEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum WriteError {
     /// The proposal was rejected before the append; nothing was stored.
-    #[error("this node does not lead the group")]
+    #[error("this node is not the leader")]
     NotLeader,
     /// Leadership was lost after the append. The entry may or may not be committed.
     #[error("leadership was lost while the entry was being replicated")]
@@ -409,7 +409,7 @@ impl RaftGroup {
         self.closing.store(true, Ordering::Relaxed);
         *self.open.write().await = AcceptsCalls::No;
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(group = %self.id, %error, "the group did not shut down cleanly");
+            tracing::warn!(partition = %self.id, %error, "the replica did not shut down cleanly");
         }
     }
 
@@ -462,9 +462,9 @@ fn publish_status(
                 sender.send_replace(now);
             }
             if now.leads && old != now {
-                tracing::info!(group = %id, term = now.term, "elected as the leader");
+                tracing::info!(partition = %id, term = now.term, "elected as the leader");
             } else if old.leads && !now.leads {
-                tracing::info!(group = %id, term = now.term, "no longer the leader");
+                tracing::info!(partition = %id, term = now.term, "no longer the leader");
             }
             if now.leader.is_none() {
                 events.leader_lost.send_modify(|count| *count += 1);
@@ -474,7 +474,7 @@ fn publish_status(
         // The node must stop if openraft's task has failed. Otherwise it would be a leader that
         // replicates nothing, or a voter that does not respond.
         if !closing.load(Ordering::Relaxed) {
-            let error = format!("the Raft core of {id} ended with an error");
+            let error = format!("the replication of {id} ended with an error");
             events.fatal.send_replace(Some(error));
         }
     });

@@ -36,9 +36,11 @@ impl RaftGroup {
         match self.raft.initialize(self.member_ids()).await {
             Ok(()) => {
                 self.elections.count_campaign();
-                tracing::info!(group = %self.id, "initialized the group");
+                tracing::info!(partition = %self.id, "starting the first election");
             }
-            Err(error) => tracing::debug!(group = %self.id, %error, "cannot initialize the group"),
+            Err(error) => {
+                tracing::debug!(partition = %self.id, %error, "cannot start the first election");
+            }
         }
     }
 
@@ -67,9 +69,9 @@ impl RaftGroup {
     /// replica can win. Does not wait for the result. Only logs a warning if Raft has stopped.
     pub(crate) async fn start_election(&self) {
         self.elections.count_campaign();
-        tracing::info!(group = %self.id, "starting an election");
+        tracing::info!(partition = %self.id, "starting an election");
         if let Err(fatal) = self.raft.trigger().elect(false).await {
-            tracing::warn!(group = %self.id, error = %fatal, "cannot start an election");
+            tracing::warn!(partition = %self.id, error = %fatal, "cannot start an election");
         }
     }
 

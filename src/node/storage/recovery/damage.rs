@@ -28,7 +28,7 @@ impl Recovery {
             if !restored.insert(segment.number) {
                 return Ok(false);
             }
-            tracing::warn!(%what, "a damaged segment is replaced by its copy");
+            tracing::warn!(%what, "restoring a damaged segment from its backup copy");
             for (to, from) in [(&original.0, &copy.0), (&original.1, &copy.1)] {
                 let bytes = self.disk.read(from)?.unwrap_or_default();
                 self.file_cache.forget(to);

@@ -150,7 +150,7 @@ impl Recovery {
             Some(Err(what)) => {
                 let bad = self.disk.unused_bad_name(checkpoint::PATH);
                 self.disk.link(checkpoint::PATH, &bad)?;
-                tracing::error!(%what, kept = bad, "the checkpoint is damaged");
+                tracing::error!(%what, kept_as = bad, "the checkpoint file is damaged");
                 format!("the checkpoint is damaged: {what}; kept as {bad}")
             }
             None => "the checkpoint is missing".to_owned(),

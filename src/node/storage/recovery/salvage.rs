@@ -124,7 +124,7 @@ impl Recovery {
         for id in incomplete {
             self.mark_damaged(
                 id,
-                "the write-ahead log is damaged and may have had more entries of this group"
+                "the write-ahead log is damaged and may have had more entries of this replica"
                     .to_owned(),
             );
         }

@@ -77,7 +77,9 @@ impl Resolution<'_> {
         match (found.next(), found.next()) {
             (None, _) => require(
                 field.default.is_some(),
-                format_args!("the field {name} is not written, and has no default"),
+                format_args!(
+                    "the field {name} has no default, so records that were written without it cannot be read"
+                ),
             ),
             (Some(written), None) => self
                 .check(proof, &field.schema, &written.schema)

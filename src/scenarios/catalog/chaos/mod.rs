@@ -36,7 +36,8 @@ use crate::runner::{Need, Placement, Scenario, ScenarioRun};
 use crate::workload::{GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal};
 
 const NAME: &str = "chaos";
-const SUMMARY: &str = "random faults and lost disks during moves and other operations";
+const SUMMARY: &str = "overlaps random faults while replicas, topics and ACLs change";
+const REQUIREMENT: &str = "The cluster recovers after each set of faults.";
 
 pub const SCENARIO: Scenario = Scenario {
     faults: &[
@@ -73,7 +74,7 @@ pub const SCENARIO: Scenario = Scenario {
     ],
     on_other_engines: Some(&other_engines::SCENARIO),
     evidence: |_, _| MinimumEvidence::with_faults(2),
-    ..Scenario::new(NAME, SUMMARY, |run| Box::pin(execute(run)))
+    ..Scenario::new(NAME, SUMMARY, REQUIREMENT, |run| Box::pin(execute(run)))
 };
 
 /// Bytes of a value. It is large, so that the load seals a segment every few seconds.

@@ -8,7 +8,7 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::round::ChaosRound;
-use super::{NAME, OVERLAPPING_FAULTS, SUMMARY, inject_and_revert, start_load};
+use super::{NAME, OVERLAPPING_FAULTS, REQUIREMENT, SUMMARY, inject_and_revert, start_load};
 use crate::catalog::PARTITIONS;
 use crate::error::ScenarioError;
 use crate::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
@@ -28,7 +28,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
         (ClientKind::GroupCommits, 2),
     ],
     evidence: |_, _| MinimumEvidence::with_faults(MIN_FAULTS),
-    ..Scenario::new(NAME, SUMMARY, |run| Box::pin(execute(run)))
+    ..Scenario::new(NAME, SUMMARY, REQUIREMENT, |run| Box::pin(execute(run)))
 };
 
 const MIN_FAULTS: u32 = 2;

@@ -54,7 +54,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
     if is_exact {
         decreases(facts, Watermarks::last_stable, |response, before| {
-            let but = format!("had returned {} at {}", before.offset, before.at);
+            let but = format!("had returned {} earlier, at {}", before.offset, before.at);
             report(response, &but, findings);
         });
     }

@@ -2,15 +2,17 @@
 
 mod charts;
 mod reasons;
+mod story;
 mod timeline;
 
 use chronik_report::{Conclusion, Page, badge, svg_number};
 use maud::{Markup, PreEscaped, html};
 use reasons::{first_reasons, reasons};
+use story::story;
 use timeline::timelines;
 
 use super::model::{Report, RunReport, ScenarioReport};
-use super::text::{format_value, seconds, title};
+use super::text::{count_with_noun, format_value, seconds, title};
 use crate::checker::{Counts, InvariantReport, InvariantResult, Violation};
 use crate::metrics::{Distribution, Metric, Unit};
 
@@ -51,7 +53,7 @@ fn head(report: &Report) -> Markup {
             .reduce(|sum, one| sum + one)
     };
     html! {
-        h1 { (passed) " of " (all) " passed " (badge(report.conclusion())) }
+        h1 { (passed) " of " (count_with_noun(all, "scenario")) " passed " (badge(report.conclusion())) }
         ul.facts {
             li { b { (seconds(took)) } " total" }
             @if let Some(acked) = total(|counts| counts.acked) {
@@ -125,10 +127,13 @@ fn section(scenario: &ScenarioReport) -> Markup {
                 span.aside { (seconds(scenario.total_duration())) }
             }
             (reasons(scenario.reported_run()))
-            (tiles(scenario))
-            @match scenario.runs.as_slice() {
-                [only] => (run(only)),
-                runs => (several(runs)),
+            @if let [only] = scenario.runs.as_slice() {
+                (opening(only))
+                (tiles(scenario))
+                (details(only))
+            } @else {
+                (several(&scenario.runs))
+                (tiles(scenario))
             }
         }
     }
@@ -147,21 +152,28 @@ fn several(runs: &[RunReport]) -> Markup {
                     span.aside { (seconds(one.took)) ", seed " (one.header.seed) }
                 }
                 (reasons(one))
-                (run(one))
+                (opening(one))
+                (details(one))
             }
         }
         @if left_out > 0 {
             p.aside {
-                (left_out) " more runs are not shown; their figures are in the tiles above and in "
+                (left_out) " more runs are not shown; their figures are in the metrics below and in "
                 code { "report.json" } "."
             }
         }
     }
 }
 
-fn run(run: &RunReport) -> Markup {
+fn opening(run: &RunReport) -> Markup {
     html! {
+        p.story { (story(run)) }
         (timelines(&run.timeline))
+    }
+}
+
+fn details(run: &RunReport) -> Markup {
+    html! {
         (checks(run))
         (faults(run))
         (environment(run))
@@ -174,15 +186,15 @@ fn faults(run: &RunReport) -> Markup {
             h3 { "Faults" }
             div.scroll {
                 table {
-                    thead { tr { th { "fault" } th.count { "began" } th.count { "ended" } th { "proof" } } }
+                    thead { tr { th { "fault" } th.count { "began" } th.count { "ended" } th { "proof that it took effect" } } }
                     tbody {
                         @for fault in &run.faults {
                             tr {
                                 th scope="row" { (fault) }
-                                td.count { (format!("{:.1} ms", fault.began.at.ms())) }
+                                td.count { (fault.began.at) }
                                 td.count {
                                     @match fault.ended {
-                                        Some(at) => (format!("{:.1} ms", at.ms())),
+                                        Some(at) => (at),
                                         None => "not ended",
                                     }
                                 }
@@ -208,7 +220,7 @@ fn environment(run: &RunReport) -> Markup {
         dl.environment {
             dt { "Repeat with" } dd { code { (run.header.repeat) } }
             dt { "Seed" } dd { code { (run.header.seed) } }
-            dt { "Target" } dd { (run.header.target) }
+            dt { "Cluster" } dd { (run.header.target) }
             @if !nodes.is_empty() { dt { "Nodes" } dd { (nodes.join(", ")) } }
             @for (name, value) in run.settings() {
                 @let (label, unit) = label(name);
@@ -237,6 +249,7 @@ fn tiles(scenario: &ScenarioReport) -> Markup {
         .partition(|(_, distribution)| distribution.is_some());
     let unseen: Vec<&str> = unseen.iter().map(|(metric, _)| metric.label()).collect();
     html! {
+        h3 { "Metrics" }
         div.tiles {
             @for (metric, distribution) in seen {
                 @if let Some(distribution) = distribution { (tile(scenario, metric, &distribution)) }
@@ -255,7 +268,7 @@ fn tile(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) 
             @if let [only] = scenario.runs.as_slice() {
                 p.figure { (precise(metric, distribution.max)) }
                 @if let Some(measured) = only.metrics.measured_interval(metric) {
-                    p.aside { (measured.what) br; (measured.from) " to " (measured.to) }
+                    p.aside { (measured.what) br; "from " (measured.from) " to " (measured.to) }
                 }
             } @else {
                 p.figure { (precise(metric, distribution.p50)) small { " p50" } }
@@ -274,7 +287,8 @@ fn tile(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) 
 fn precise(metric: Metric, figure: f64) -> String {
     match metric.unit() {
         Unit::Count => grouped(figure as u64),
-        Unit::Millis if figure < 1000.0 => format!("{figure:.1} ms"),
+        Unit::Millis if figure < 10.0 => format!("{figure:.1} ms"),
+        Unit::Millis if figure < 1000.0 => format!("{figure:.0} ms"),
         Unit::Millis => format_value(metric, figure),
     }
 }

@@ -56,12 +56,12 @@ impl Layout {
 pub(super) fn timelines(data: &TimelineData) -> Markup {
     html! {
         figure {
-            figcaption { "Acks per 10 ms, by broker" }
+            figcaption { "Timeline: acknowledged records per 10 ms, the state of each node, the leader of each partition, and latency" }
             (chart(data, &data.whole))
         }
         @if let Some(detail) = &data.detail {
             figure {
-                figcaption { "Detail: " (detail.what) }
+                figcaption { "Zoomed in on the " (detail.what) }
                 (chart(data, detail))
             }
         }
@@ -125,7 +125,7 @@ fn legend(data: &TimelineData) -> Markup {
                 summary { (count_with_noun(data.changes.len(), "leader change")) }
                 ul {
                     @for change in data.changes.iter().take(200) {
-                        li { time { (format!("{:.1} ms", change.at.ms())) } (change.what) }
+                        li { time { (change.at) } (change.what) }
                     }
                 }
             }

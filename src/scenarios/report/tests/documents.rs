@@ -161,6 +161,24 @@ fn the_html_report_has_the_reason_for_a_failure_before_all_figures() {
 }
 
 #[test]
+fn the_html_report_opens_with_what_happened_and_the_timeline() {
+    let page = |run| html(&samples::report(vec![samples::scenario(&[run])]));
+    let all_kept = "every replica had all 14\u{202f}640 acknowledged records.";
+    let good = page(SampleRun::good());
+    let in_order = [
+        "the scenario killed node-1.",
+        all_kept,
+        "<svg",
+        "class=\"tiles",
+    ]
+    .map(|text| good.find(text).expect(text));
+    assert!(in_order.is_sorted(), "{in_order:?}");
+    let lossy = page(SampleRun::lossy());
+    assert!(lossy.contains("At the end, 14 of the"));
+    assert!(!lossy.contains("every replica had all"));
+}
+
+#[test]
 fn the_chart_omits_the_refusals_of_a_producer_that_stays_with_a_follower() {
     let not_acked = |client, code| {
         let mut history = SampleRun::good().history();

@@ -49,7 +49,6 @@ fn the_scenario_summary_prints_its_metrics_in_a_fixed_order() {
         "Messages Replicated",
         "Messages Recovered",
         "Metadata Topics Count",
-        "Messages Consumed",
     ];
     assert_eq!(labels, expected);
     let end = [
@@ -64,11 +63,11 @@ fn the_scenario_summary_prints_its_metrics_in_a_fixed_order() {
 fn each_summary_line_begins_with_the_main_metric_of_its_scenario() {
     let text = lines(&ORIGINAL).join("\n");
     for start in [
-        "Clean Startup (0.21s formation, 3/3 nodes healthy, ",
-        "Node Failure Recovery (Node rejoined in 0.13s, ",
-        "Leader Failover (Failover in 0.04s, 14640 messages recovered, ",
-        "Graceful Shutdown (2 nodes remain healthy, ",
-        "Metadata Persistence (1 topic, 14640 messages recovered, ",
+        "Clean Startup (Ready in 0.21s, 3/3 nodes healthy, no acked record lost)",
+        "Node Failure Recovery (Node rejoined in 0.13s, no acked record lost)",
+        "Leader Failover (Failover in 0.04s, no acked record lost)",
+        "Graceful Shutdown (2 nodes remain healthy, no acked record lost)",
+        "Metadata Persistence (no acked record lost)",
     ] {
         assert!(text.contains(start), "{start} is not in {text}");
     }
@@ -81,6 +80,16 @@ fn the_summary_does_not_sum_record_counts_across_scenarios() {
         let line = format!("[METRIC] Messages {metric}: 14640");
         assert!(lines.contains(&line), "{lines:#?}");
     }
+}
+
+#[test]
+fn the_summary_of_a_passed_scenario_has_record_counts_only_in_metric_lines() {
+    let lines = lines(&["leader-failover"]);
+    let mut with_count = lines.iter().filter(|line| line.contains("14640"));
+    assert!(
+        with_count.all(|line| line.starts_with("[METRIC]")),
+        "{lines:#?}"
+    );
 }
 
 fn rendered(show: impl Fn(&Span) -> String) -> String {

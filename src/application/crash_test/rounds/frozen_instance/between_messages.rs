@@ -32,12 +32,12 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if harness.plan.feed.command.is_some() && harness.has_step(FaultApi::Produce) {
         // A handler, an outbox and a consumer send their messages in no fixed order.
         return Err(RoundEnd::not_tested(
-            "the freezes may have missed a message of the consumer; test it alone with --feed",
+            "the test may not have paused the consumer at each of its messages to the dependency; test the consumer alone with --feed",
         ));
     }
     if samples > MAX_SAMPLES {
         return Err(RoundEnd::not_tested(format!(
-            "freezes hit only the first {MAX_SAMPLES} samples"
+            "the test paused the service only for the first {MAX_SAMPLES} samples"
         )));
     }
     Ok(())
@@ -73,7 +73,7 @@ async fn freeze_at_each_message(
         return Ok(());
     }
     Err(RoundEnd::not_tested(format!(
-        "freezes hit only the first {MAX_MESSAGES} messages of a record"
+        "the test paused the service only at the first {MAX_MESSAGES} messages of a record"
     )))
 }
 

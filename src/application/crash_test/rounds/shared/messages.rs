@@ -114,7 +114,7 @@ async fn hit_messages_to(
     if harness.relays[dependency].may_miss_writes() {
         let address = harness.plan.dependencies[dependency].address();
         return Err(RoundEnd::not_tested(format!(
-            "the idle service also sends encrypted messages to {address}, and no fault has hit a write of the same length; test without TLS"
+            "with TLS, the test recognizes keep-alive messages to {address} only by their length, so no fault has hit a write of the same length; test without TLS"
         )));
     }
     if !has_hit || !has_hit_batch {

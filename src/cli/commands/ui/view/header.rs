@@ -49,8 +49,8 @@ fn address(bootstrap: &str, room: usize) -> String {
 fn facts(status: &ClusterStatus) -> String {
     let leader = tables::leader(status);
     let ready = status.ready_nodes();
-    let links = if status.direct { "  links direct" } else { "" };
-    let kind = if status.ephemeral { "  ephemeral" } else { "" };
+    let links = if status.direct { "  direct links" } else { "" };
+    let kind = if status.ephemeral { "  temporary" } else { "" };
     format!(
         "  {leader}  {ready}/{} nodes ready{links}{kind}",
         status.nodes.len()

@@ -131,7 +131,7 @@ fn groups(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) -> Rec
             ])
         })
         .collect();
-    let title = Line::from(bold(format!(" groups ({}) ", groups.len())));
+    let title = Line::from(bold(format!(" consumer groups ({}) ", groups.len())));
     frame.render_widget(Paragraph::new(lines).block(pane(theme, title)), top);
     rest
 }

@@ -27,7 +27,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         facts,
         |response| Some(response.high_watermark),
         |response, before| {
-            let but = || format!("had returned {} at {}", before.offset, before.at);
+            let but = || format!("had returned {} earlier, at {}", before.offset, before.at);
             report(response, but, findings);
         },
     );

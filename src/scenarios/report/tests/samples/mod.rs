@@ -124,7 +124,7 @@ impl SampleRun {
             scenario: self.scenario.to_owned(),
             seed: 42,
             run: 7,
-            target: String::from("ephemeral cluster of 3 nodes"),
+            target: crate::runner::Target::Fresh(3).to_string(),
             repeat: format!("chronik-dev scenario {} --seed 42", self.scenario),
             nodes: NODES.into(),
             settings: vec![

@@ -15,7 +15,7 @@ from functools import partial
 
 from engines import NEWEST, engine
 
-from . import failover, launcher, suite_loads, throughput
+from . import failover, launcher, overview, suite_loads, throughput
 from .figures import Figures
 from .subject import Subject
 
@@ -43,6 +43,7 @@ def cases(binary):
     both_kinds = [temporary, Subject("stored", binary, OUR_SETTINGS), *stored_others, kafka]
     ratios = [("temporary", kafka.name), *(("stored", name) for name in others)]
     sections = [
+        ("Start", launcher.start, with_kafka, ()),
         ("Throughput", throughput.measure, both_kinds, ratios),
         ("Test suite", suite_loads.measure, both_kinds, ratios),
         ("Many partitions", suite_loads.many_partitions, both_kinds, ratios),
@@ -54,9 +55,11 @@ def cases(binary):
         ("Start after a long history", launcher.start_after_history, ours[:1], ()),
         ("Many starts", launcher.many_starts, ours[:1], ()),
     ]
+    results = {}
     for title, measure, subjects, compared in sections:
-        figures = Figures(compared)
+        figures = results[title] = Figures(compared)
         figures.notes.append(f"Build: {os.environ['BUILD']}.")
         yield title, partial(run_section, title, measure, subjects, figures)
+    yield overview.TITLE, partial(overview.publish, results, kafka.name)
     if revisions := os.environ.get("REVISIONS", "").split():
         yield "First build", partial(run_section, "First build", launcher.first_build, revisions, Figures())

@@ -43,6 +43,13 @@ def bar(top, name, values, scale):
     )
 
 
+def write_section(title, paragraphs):
+    """Replaces the section of the page that has this title, or appends it."""
+    sections = {section.splitlines()[0]: section.strip() for section in re.split(r"\n(?=## )", PAGE.read_text())}
+    sections[f"## {title}"] = "\n\n".join([f"## {title}", *paragraphs])
+    PAGE.write_text("\n\n".join(sections.values()) + "\n")
+
+
 class Figures:
     def __init__(self, ratios=()):
         # The pairs of columns that are compared. By default, the first column is compared with each other one.
@@ -79,14 +86,14 @@ class Figures:
         return "\n".join([head, f'<rect {size} fill="white"/>', *lines, "</svg>\n"])
 
     def publish(self, title, text):
-        """Replaces the section with this title, or appends it."""
         machine = f"Measured on {date.today()} on {len(os.sched_getaffinity(0))} cores."
-        parts = [f"## {title}", inspect.cleandoc(text), self.table(), " ".join([machine, *self.notes])]
-        print(*parts[2:], sep="\n")
-        if self.plotted:
-            picture = f"pictures/{title.lower().replace(' ', '-')}.svg"
-            (PAGE.parent / picture).write_text(self.plot())
-            parts.insert(2, f"![{title}]({picture})")
-        sections = {section.splitlines()[0]: section.strip() for section in re.split(r"\n(?=## )", PAGE.read_text())}
-        sections[parts[0]] = "\n\n".join(parts)
-        PAGE.write_text("\n\n".join(sections.values()) + "\n")
+        results = [self.table(), " ".join([machine, *self.notes])]
+        print(*results, sep="\n")
+        picture = [self.save_plot(title)] if self.plotted else []
+        write_section(title, [inspect.cleandoc(text), *picture, *results])
+
+    def save_plot(self, title):
+        """Returns the Markdown that shows the plot."""
+        path = f"pictures/{title.lower().replace(' ', '-')}.svg"
+        (PAGE.parent / path).write_text(self.plot())
+        return f"![{title}]({path})"

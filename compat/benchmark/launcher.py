@@ -13,6 +13,7 @@ from pathlib import Path
 from applications import command
 from registries import HERE, PROGRAMS, run
 
+from .figures import Figures
 from .subject import ROUNDS, Usage, election_ms, in_turns, running
 
 FEW, MANY = 10, 1000
@@ -72,14 +73,27 @@ def idle(subjects, figures):
             figures.add("each further partition: KiB/node", name, (kib - few[name]) / (MANY - FEW))
 
 
+def start(subjects, figures):
+    """How long does a test wait for a new cluster? `run -- true` starts three nodes, waits until they are ready, runs a
+    command that does nothing, and removes the cluster. Kafka's time includes formatting its storage and starting three
+    JVMs. Each program runs once before we measure, so that its files are in the page cache.
+    """
+
+    def run_once(figures, subject):
+        with timed(figures, "`run -- true`", subject.name):
+            run(subject.binary, "run", *subject.options, "--", "true")
+
+    for subject in subjects:
+        run_once(Figures(), subject)
+    for subject in in_turns(subjects):
+        run_once(figures, subject)
+
+
 def commands(subjects, figures):
-    """How long do the commands take? `run -- true` starts three nodes, waits until they are ready, and removes them.
-    The elections are those of the metadata leader, in a cluster without clients. That cluster has just started,
-    except in the row `idle`, for which it has been idle for 20 s.
+    """How long do the commands for faults take? The elections are those of the metadata leader, in a cluster without
+    clients. That cluster has just started, except in the row `idle`, for which it has been idle for 20 s.
     """
     for subject in in_turns(subjects, 3 * ROUNDS):
-        with timed(figures, "`run -- true`", subject.name):
-            run(subject.binary, "run", "--", "true")
         for action in "kill", "pause":
             with subject.cluster() as cluster:
                 figures.add(f"election after `{action}`: ms", subject.name, election_ms(cluster, action, "leader"))
@@ -125,7 +139,7 @@ def many_starts(subjects, figures):
     benchmark fails if a start fails, or if a process or a file is left behind.
     """
 
-    def start(subject, folder):
+    def start_one(subject, folder):
         variables = dict.fromkeys(["HOME", "TMPDIR", "XDG_DATA_HOME", "XDG_RUNTIME_DIR"], folder)
         with timed(figures, "one start", subject.name):
             run(subject.binary, "run", "--", "true", env=os.environ | variables, cwd=folder)
@@ -133,7 +147,7 @@ def many_starts(subjects, figures):
     for subject in subjects:
         with tempfile.TemporaryDirectory(prefix="compat-") as folder:
             with timed(figures, "all starts", subject.name), ThreadPoolExecutor(STARTS_AT_ONCE) as pool:
-                list(pool.map(start, [subject] * STARTS, [folder] * STARTS))
+                list(pool.map(start_one, [subject] * STARTS, [folder] * STARTS))
             left = list(processes_with(f"TMPDIR={folder}"))
             left += {str(path.relative_to(folder)) for path in Path(folder).rglob("*")} - SHARED_DIRECTORIES
             assert not left, f"left behind: {left[:20]}"

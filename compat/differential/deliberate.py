@@ -115,9 +115,10 @@ DELIBERATE = [
     ),
     Deliberate(
         "producer-older-than-its-topic",
-        "A producer that is older than a topic may begin at any sequence number, so that it goes on after the topic "
-        "was created again. So may any producer after the log start has moved. Kafka rejects that in "
-        "the transactions of KIP-890, and after a transaction marker of the producer.",
+        "There are two exceptions to the entry above. A producer that is older than the topic may begin at any "
+        "sequence number, so that it keeps working after the topic was deleted and created again. Any producer may "
+        "begin at any number after the log start offset has advanced. Kafka rejects such a batch if the producer uses "
+        "the transactions of KIP-890, or if the partition has a transaction marker of that producer.",
         lambda step, ours, kafka: (
             begins_with_gap(ours, kafka)
             and ours["records were deleted"]
@@ -133,7 +134,8 @@ DELIBERATE = [
     ),
     Deliberate(
         "largest-timestamp-of-a-deleted-record",
-        "ListOffsets returns no offset below the log start. Kafka does so for the largest timestamp (KIP-734).",
+        "ListOffsets never returns an offset below the log start offset. Kafka can return one when it is asked for "
+        "the largest timestamp (KIP-734).",
         lambda step, ours, kafka: kafka.get("is deleted") and not ours["error"] and not ours["is deleted"],
     ),
     Deliberate(
@@ -149,16 +151,16 @@ DELIBERATE = [
     ),
     Deliberate(
         "largest-timestamp-in-an-open-transaction",
-        "With `read_committed`, ListOffsets returns the largest timestamp below the last stable offset. Kafka returns "
-        "no offset while a later record has a larger one.",
+        "When ListOffsets asks for the largest timestamp with `read_committed`, only records below the last stable "
+        "offset count. Kafka returns no offset if a later record has a larger timestamp.",
         lambda step, ours, kafka: (
             ours.get("passes over a transaction") and not kafka["error"] and kafka["offset"] == -1
         ),
     ),
     Deliberate(
         "deleted-start-of-a-transaction",
-        "The last stable offset is never below the log start. Kafka's is, if DeleteRecords ends within the first batch "
-        "of an open transaction.",
+        "The last stable offset is never below the log start offset. On Kafka it can be below, if DeleteRecords ends "
+        "within the first batch of an open transaction.",
         is_stable_offset_deleted,
     ),
     Deliberate(
@@ -214,8 +216,9 @@ DELIBERATE = [
     ),
     Deliberate(
         "aborted-commit-before-a-restart",
-        "A group that has had only an aborted commit is gone after a restart, while Kafka keeps it. Both reject a "
-        "transactional commit of an unknown member: here with ILLEGAL_GENERATION, there with UNKNOWN_MEMBER_ID.",
+        "If the only offset commit of a group was in an aborted transaction, the group is gone after a restart. Kafka "
+        "keeps it. A later transactional commit of an unknown member therefore gets ILLEGAL_GENERATION here, and "
+        "UNKNOWN_MEMBER_ID from Kafka.",
         lambda step, ours, kafka: (
             ours.get("never had a member") and errors(ours, kafka) == ("ILLEGAL_GENERATION", "UNKNOWN_MEMBER_ID")
         ),
@@ -279,9 +282,12 @@ def write_page():
     head = """\
 # Differences from Apache Kafka
 
-`compat/run differential` sends random sequences of requests to one node and to Apache Kafka 4.4, and compares what
-a client observes. These differences are deliberate. [limits.md](limits.md) has
-those of a cluster, and the features that the broker lacks.
+One of our tests, `compat/run differential`, sends random sequences of requests to one node and to Apache Kafka 4.4,
+and compares what a client observes. This page lists the differences that we have kept on purpose. Each entry first says
+what our broker does, and then what Kafka does. Its name links to a sequence of requests that shows the difference.
+
+[Limits and missing features](limits.md) lists the differences that show only in a cluster of several nodes, and the
+features that our broker lacks.
 
 """
     link = "[{0}](../compat/differential/sequences/{0}.jsonl)"

@@ -60,10 +60,15 @@ impl Finding {
         self
     }
 
-    /// Adds the first three `examples` of the problem to this finding's details.
+    /// Adds the first three `examples` of the problem to this finding's details, and the number of the others.
     #[must_use]
-    pub fn examples(self, examples: impl IntoIterator<Item = String>) -> Self {
-        examples.into_iter().take(EXAMPLES).fold(self, Self::detail)
+    pub fn examples(mut self, examples: impl ExactSizeIterator<Item = String>) -> Self {
+        let others = examples.len().saturating_sub(EXAMPLES);
+        self.details.extend(examples.take(EXAMPLES));
+        if others > 0 {
+            self.details.push(format!("and {others} more"));
+        }
+        self
     }
 }
 

@@ -216,7 +216,7 @@ impl fmt::Display for Occurrence<'_> {
         let id: String = self.id_text.chars().take(ID_SHOWN).collect();
         match self.partition {
             Some(partition) => write!(f, "{partition} offset {} ({id:?})", self.offset),
-            None => write!(f, "entry {} ({id:?})", self.offset),
+            None => write!(f, "the id {id:?}"),
         }
     }
 }

@@ -158,7 +158,7 @@ impl ClientFindings<'_> {
         let examples = all.iter().map(|twice| {
             let [first, again] = twice.offsets;
             format!(
-                "offsets {first} and {again} of {}",
+                "{}; stored from offset {first}, and again from offset {again}",
                 self.attempt(twice.part)
             )
         });

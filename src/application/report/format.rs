@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_supervisor::traffic::Traffic;
-use chronik_supervisor::{DependencyFault, Fault, ServiceFault};
+use chronik_supervisor::{ClientEffect, ClientFault, DependencyFault, Fault, ServiceFault};
 
 /// Formats a time as `3.10 s`.
 pub(crate) fn format_seconds(time: Duration) -> String {
@@ -11,16 +11,15 @@ pub(crate) fn format_seconds(time: Duration) -> String {
 }
 
 /// Formats the time `at` for the report and names the last fault that began by then, if any. Example: `at 3.10 s,
-/// during kill node-1`.
+/// after the service was killed`.
 pub(crate) fn describe_time(traffic: &Traffic, at: Duration) -> String {
     let fault = traffic
         .faults
         .iter()
         .rfind(|fault| fault.began <= at)
         .map(|fault| {
-            // A fault of the service has no duration.
-            let is_service_fault = matches!(fault.fault, Fault::Application(_));
-            let word = if is_service_fault || fault.ended.is_some_and(|ended| ended < at) {
+            let has_ended = fault.ended.is_some_and(|ended| ended < at);
+            let word = if has_ended || fault_clause(&fault.fault).is_some() {
                 "after"
             } else {
                 "during"
@@ -30,13 +29,28 @@ pub(crate) fn describe_time(traffic: &Traffic, at: Duration) -> String {
     format!("at {}{}", format_seconds(at), fault.unwrap_or_default())
 }
 
-/// Describes a fault of the service as a clause, such as `the service was killed`. Other faults keep their names, which
-/// are the commands that inject them.
+/// Describes a fault within a sentence: as a clause if it has one, and else by its name, as in `the fault 'kill node-1'`.
 pub(crate) fn describe_fault(fault: &Fault) -> String {
-    let Fault::Application(fault) = fault else {
-        return fault.to_string();
+    fault_clause(fault).unwrap_or_else(|| format!("the fault '{fault}'"))
+}
+
+/// What a fault did, such as `the service was killed`. `None` for a fault that users know by the command that injects it.
+pub(crate) fn fault_clause(fault: &Fault) -> Option<String> {
+    let held = match fault {
+        Fault::Application(fault) => return Some(describe_service_fault(*fault)),
+        Fault::Client(ClientFault { effect, .. }) => match effect {
+            ClientEffect::HoldRequests(api) => format!("{api} requests"),
+            ClientEffect::HoldResponses(api) => format!("{api} responses"),
+            ClientEffect::HoldWrites(topic) => format!("produce requests for {topic}"),
+            _ => return None,
+        },
+        Fault::Process(..) | Fault::Link(_) | Fault::Disk(..) => return None,
     };
-    let clause = match *fault {
+    Some(format!("the test held back {held}"))
+}
+
+fn describe_service_fault(fault: ServiceFault) -> String {
+    let clause = match fault {
         ServiceFault::Kill => "the service was killed",
         ServiceFault::Stop => "the service got SIGTERM",
         ServiceFault::Exit => "the service exited",
@@ -52,26 +66,21 @@ pub(crate) fn describe_fault(fault: &Fault) -> String {
 }
 
 fn describe_dependency_fault(port: u16, fault: DependencyFault) -> String {
-    let server = format!("the dependency (port {port})");
-    let message = |number| {
-        format!(
-            "the {} message to {server} for an input record",
-            ordinal(number)
-        )
-    };
+    let server = format!("the dependency on port {port}");
+    let message = |number| format!("an input's {} message to {server}", ordinal(number));
     match fault {
-        DependencyFault::HoldMessage(number) => format!("{} was held back", message(number)),
+        DependencyFault::HoldMessage(number) => format!("the test held back {}", message(number)),
         DependencyFault::HoldResponse(number) => {
-            format!("the response to {} was held back", message(number))
+            format!("the test held back the response to {}", message(number))
         }
-        DependencyFault::FailMessage(number) => format!("{} was dropped", message(number)),
+        DependencyFault::FailMessage(number) => format!("the test dropped {}", message(number)),
         DependencyFault::LoseResponse(number) => {
-            format!("the response to {} was dropped", message(number))
+            format!("the test dropped the response to {}", message(number))
         }
         DependencyFault::RejectStatement => format!("one message to {server} got an error"),
         DependencyFault::RejectAll => format!("all messages to {server} got errors"),
         DependencyFault::DeclineTls => format!("the test declined TLS to {server}"),
-        DependencyFault::HoldAll => format!("all messages to {server} were held back"),
+        DependencyFault::HoldAll => format!("the test held back all messages to {server}"),
         DependencyFault::Down => format!("{server} was cut off"),
         DependencyFault::Up => format!("{server} became reachable again"),
     }

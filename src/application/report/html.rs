@@ -11,7 +11,7 @@ use maud::{Markup, html};
 
 use crate::Recording;
 use crate::finding::Severity;
-use crate::report::format::{describe_fault, format_seconds, format_thousands};
+use crate::report::format::{fault_clause, format_seconds, format_thousands};
 use crate::report::{ApplicationReport, NOT_VISIBLE, Section};
 
 /// The width of one column of a chart, in units of the `viewBox`.
@@ -230,7 +230,8 @@ fn described(fault: &FaultPeriod) -> String {
     let election = fault
         .election
         .map(|took| format!("; new leader after {}", format_seconds(took)));
-    [Some(describe_fault(&fault.fault)), lasted, election]
+    let name = fault_clause(&fault.fault).unwrap_or_else(|| fault.fault.to_string());
+    [Some(name), lasted, election]
         .into_iter()
         .flatten()
         .collect()

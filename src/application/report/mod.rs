@@ -34,7 +34,7 @@ const STUCK_ADVICE: &str = "check whether the service retries one record forever
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [
     "records that expired in a client's buffer before they were sent; only --expect finds those",
-    "whether the content of an output is right: a rule compares only ids or an amount",
+    "whether the content of an output is right: a rule checks only that the ids arrive, or that a total adds up",
     "whether a fetched record was processed: in this report, consumed only means fetched",
     "whether the application reported a failed send or an aborted transaction to its caller",
     "the loss of a record if another one in its topic has the same key and value",
@@ -139,7 +139,7 @@ impl ClientSummary {
             facts.push((
                 "produced",
                 format!(
-                    "{}, {acked} acknowledged",
+                    "{} sent, {acked} acknowledged",
                     format_count(self.produced, "record")
                 ),
             ));
@@ -156,14 +156,14 @@ impl ClientSummary {
                 .faults
                 .iter()
                 .filter(|other| other.began.abs_diff(fault.began) < AT_ONCE)
-                .map(|other| other.fault.to_string())
+                .map(|other| format!("'{}'", other.fault))
                 .collect::<Vec<_>>()
                 .join(" and ");
             let seconds = ms / 1e3;
             let cluster = cluster.unwrap_or_default();
             facts.push((
                 "outage",
-                format!("{seconds:.2} s without an acknowledgement after {name}{cluster}"),
+                format!("waited {seconds:.2} s for an acknowledgement after {name}{cluster}"),
             ));
         }
         if self.consumed > 0 {

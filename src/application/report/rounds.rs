@@ -62,13 +62,13 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
 pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
-        "add kill-after-write to --only"
+        "add kill-after-write to --only: that round watches which message changes the store"
     } else {
         "if the service reaches the store over TCP, name its address with --dependency"
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
-            "the faults may have missed the writes to this store: {side}"
+            "the test could not confirm that a fault has hit a write to {side}"
         ))
         .detail(remedy)
     });

@@ -238,10 +238,15 @@ fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
 fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
     let count = format_thousands(count as u64);
     let all = format_count(matching.input_record_count(), "record");
+    let mut input = matching.rule.input.to_string();
+    // A command would otherwise blend into the sentence.
+    if input.contains(' ') {
+        input = format!("'{input}'");
+    }
     Finding::new(
         kind,
         &matching.rule.to_string(),
-        format!("{count} of {all} of {} {what}", matching.rule.input),
+        format!("{count} of {all} of {input} {what}"),
     )
 }
 
@@ -277,6 +282,9 @@ fn without_input(
 }
 
 fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> String {
+    if last.partition.is_none() {
+        return last.to_string();
+    }
     let sent = times
         .acked_batch(*last)
         .map(|batch| format!(", sent {}", describe_time(times.traffic, batch.sent)));
@@ -344,7 +352,7 @@ fn advice(repair: Repair) -> &'static str {
             "commit only after the output was acknowledged: wait for each write, check its result, and then commit"
         }
         Repair::CommitExplicitOffsets => {
-            "commit only after the output was acknowledged; in librdkafka, auto commit and a commit without offsets cover all records that were polled, even unfinished ones"
+            "commit only after the output was acknowledged; in librdkafka, auto commit and a plain commit() both commit every record that was polled, even an unfinished one"
         }
         Repair::NoAutoCommit => {
             "commit only after the output was acknowledged; if the consumer uses auto commit, set enable.auto.commit=false"
@@ -364,14 +372,16 @@ fn advice(repair: Repair) -> &'static str {
             "Kafka can deliver a record again: store its id under a unique constraint, and skip the write if the id is already there"
         }
         Repair::OneTransaction => {
-            "the service fetched this record again after its restart, but wrote no output; if it skips records that it has marked as seen, write the mark and the output in one transaction, or the mark last"
+            "the service fetched this record again after its restart, but wrote no output; if it skips records that it has marked as seen, write the mark and the output in one transaction, or write the mark after the output"
         }
         Repair::RetryWrite => {
             "if a write fails, repeat it or exit; do not commit its offset or a later one"
         }
         Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
         Repair::Outbox => {
-            "if the service writes to a database and then produces, store the event in the same transaction as the row (an outbox), and mark it as sent only after Kafka has acknowledged it"
+            "check the result of each send, and let the producer retry for longer than a failover takes; \
+             if the service produces an event for a database row, store the event in the transaction of that row (an outbox), \
+             and mark it as sent only after Kafka has acknowledged it"
         }
         Repair::Transactions => {
             "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"

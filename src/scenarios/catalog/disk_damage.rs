@@ -11,8 +11,8 @@ use rand::{Rng, SeedableRng};
 
 use super::{SMALL_SEGMENTS, load_orders};
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -35,7 +35,7 @@ const SIZE: usize = 2048;
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.enlarge_records(SIZE);
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
 
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     let nodes = run.nodes();

@@ -8,8 +8,8 @@ use chronik_supervisor::{DiskFault, Fault};
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -31,7 +31,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let full = run
         .wait_for_leader(TopicPartition(orders.number, 0))
         .await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let quota = run
         .nemesis()?
         .inject(Fault::Disk(full, DiskFault::Full))

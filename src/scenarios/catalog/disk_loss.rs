@@ -12,8 +12,8 @@ use chronik_supervisor::{DiskFault, Fault};
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, FaultNumber, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::{LoadProfile, LoadTopic};
 
 pub const SCENARIO: Scenario = Scenario {
@@ -61,12 +61,12 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let parts = parts(run, &orders).await?;
 
     run.step("killing the nodes that fall behind");
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let early = run.nemesis()?.kill(&parts.behind).await?;
     run.await_new_leaders(&orders, &parts.behind).await?;
     run.wait_for_acks("load on the others").await?;
 
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let without_complete_logs = run.allow_stalls("no majority of the nodes has a complete log");
     let broken = restart_without_a_disk(run, &parts, early).await?;
     let incomplete = [&parts.behind[..], &[parts.lost]].concat();

@@ -9,10 +9,10 @@ use chronik_supervisor::wait::unmet;
 use super::load_orders;
 use crate::error::ScenarioError;
 use crate::history::{
-    Expectation, FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange, Phase,
+    Expectation, FaultKind, FaultNumber, History, Micros, MinimumEvidence, NodeChange,
     TopicPartition, millis,
 };
-use crate::runner::{Scenario, ScenarioRun};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -38,7 +38,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("stopping the leader");
     let partition = TopicPartition(orders.number, 0);
     let leader = run.wait_for_leader(partition).await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let stop = run.nemesis()?.stop(&[leader]).await?;
     run.await_new_leaders(&orders, &[leader]).await?;
     run.wait_for_acks("load on the others").await?;

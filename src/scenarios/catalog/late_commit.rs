@@ -7,8 +7,8 @@ use chronik_supervisor::{ClientFault, Fault};
 
 use super::{PARTITIONS, transactions};
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -37,7 +37,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.start_processors(&orders, &invoices, &offered[offered.len() - 1..]);
     run.begin_initial_phase().await?;
 
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     run.step("delivering EndTxn requests after their retries");
     // Each request ends a transaction of its own, which may take as long as a gap between two commits.
     let recorder = &run.context.recorder;

@@ -8,8 +8,8 @@ use chronik_model::defaults;
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -32,7 +32,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let leader = run
         .wait_for_leader(TopicPartition(orders.number, 0))
         .await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let kill = run.nemesis()?.kill(&[leader]).await?;
     run.await_new_leaders(&orders, &[leader]).await?;
     run.wait_for_acks("load on the remaining nodes").await?;

@@ -7,8 +7,8 @@ use chronik_supervisor::{ClientFault, Fault};
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -30,7 +30,7 @@ const LOST: u32 = 6;
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let fault = ClientFault::lose_produce_responses(Some(orders.name.to_string()), LOST);
     let limit = run.progress_timeout();
     for _ in 0..ROUNDS {

@@ -10,8 +10,8 @@ use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::PARTITIONS;
 use crate::error::ScenarioError;
-use crate::history::{Event, FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Scenario, ScenarioRun};
+use crate::history::{Event, FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::{LoadProfile, LoadTopic, committed_offsets};
 
 pub const SCENARIO: Scenario = Scenario {
@@ -57,7 +57,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.end_all_load().await?;
     let before = remember(run, &orders).await?;
     run.step("stopping all nodes");
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let stop = run.nemesis()?.stop(&nodes).await?;
     run.end_fault(stop).await?;
     compare(run, &orders, &before, "after all nodes were stopped").await?;

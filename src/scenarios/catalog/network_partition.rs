@@ -7,8 +7,8 @@ use chronik_model::defaults;
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -38,7 +38,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         .await?;
     let minority = run.minority_with(leader);
     let majority = run.nodes_except(&minority);
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let cut = run.nemesis()?.partition([&minority, &majority]).await?;
     run.await_new_leaders(&orders, &minority).await?;
     run.wait_for_acks("load on the majority's side").await?;

@@ -7,8 +7,8 @@
 use chronik_model::defaults;
 
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -38,7 +38,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.begin_initial_phase().await?;
 
     run.step("killing a follower");
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let kill = run.nemesis()?.kill(&[follower]).await?;
     run.wait_for_acks("load without the follower").await?;
 

@@ -9,8 +9,8 @@ use chronik_model::defaults;
 
 use super::PARTITIONS;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -39,7 +39,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         .wait_for_leader(TopicPartition(orders.number, 0))
         .await?;
     let since = run.now();
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let pause = run.nemesis()?.pause(&[leader]).await?;
     run.await_new_leaders(&orders, &[leader]).await?;
     run.wait_for_acks("load while it is paused").await?;

@@ -14,8 +14,8 @@ use rand::{Rng, SeedableRng};
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -52,7 +52,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.end_fault(stop).await?;
 
     let orders = load_orders(run, LoadProfile::ReducedLoad).await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let mut rng = StdRng::seed_from_u64(run.plan.seed);
     for _ in 0..CUTS {
         let mut slow_disks = Vec::new();

@@ -10,10 +10,8 @@ use chronik_supervisor::wait::{poll_until_sync, unmet};
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{
-    FaultKind, History, Micros, MinimumEvidence, Phase, ProduceOutcome, TopicPartition,
-};
-use crate::runner::{IN_FLIGHT, Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, History, Micros, MinimumEvidence, ProduceOutcome, TopicPartition};
+use crate::runner::{IN_FLIGHT, Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -46,7 +44,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     }
     let survivors = run.pick_minority(&leaders);
     let majority = run.nodes_except(&survivors);
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let kill = run.nemesis()?.kill(&majority).await?;
     let killed_at = run.now();
     run.step("writing without a quorum");

@@ -11,8 +11,8 @@ use kafka_protocol::ResponseError;
 
 use super::PARTITIONS;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Placement, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Placement, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -41,7 +41,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let original = run.placements(&[&orders.name]).await?;
     let nodes = run.nodes();
 
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     for replicas in [&nodes[..1], &nodes[1..2], &nodes[..2]] {
         run.step(&format!(
             "moving every partition to {} of the nodes",

@@ -7,8 +7,8 @@ use chronik_model::Capability;
 
 use super::{PARTITIONS, SMALL_SEGMENTS};
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, RunPlan, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, RunPlan, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -53,7 +53,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.begin_initial_phase().await?;
     run.wait_for_retention(&orders).await?;
 
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     for _ in 0..KILLS {
         let leader = run
             .wait_for_leader(TopicPartition(orders.number, 0))

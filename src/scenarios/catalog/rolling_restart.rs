@@ -6,8 +6,8 @@ use chronik_model::defaults;
 
 use super::load_orders;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -25,7 +25,7 @@ pub const SCENARIO: Scenario = Scenario {
 async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let orders = load_orders(run, LoadProfile::FullLoad).await?;
 
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     for node in run.nodes() {
         run.step(&format!("restarting {node}"));
         let stop = run.nemesis()?.stop(&[node]).await?;

@@ -11,8 +11,8 @@ use chronik_model::Capability;
 
 use super::PARTITIONS;
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::{LoadProfile, LoadTopic};
 
 pub const SCENARIO: Scenario = Scenario {
@@ -38,7 +38,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
 
     run.step("killing the leader");
     let leader = run.wait_for_leader(TopicPartition(logs.number, 0)).await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let kill = run.nemesis()?.kill(&[leader]).await?;
     run.await_new_leaders(&logs, &[leader]).await?;
     run.wait_for_acks("load on the remaining nodes").await?;

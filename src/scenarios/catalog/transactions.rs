@@ -7,8 +7,8 @@
 use super::{PARTITIONS, SMALL_SEGMENTS};
 use crate::Invariant;
 use crate::error::ScenarioError;
-use crate::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{ClientKind, FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -48,7 +48,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.begin_initial_phase().await?;
 
     run.keep_transaction_open(&orders, &invoices).await?;
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     for node in run.nodes() {
         run.step(&format!("killing {node}"));
         let kill = run.nemesis()?.kill(&[node]).await?;

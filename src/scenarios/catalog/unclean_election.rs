@@ -10,8 +10,8 @@ use chronik_model::NodeId;
 use chronik_supervisor::wait::{poll_until_sync, unmet};
 
 use crate::error::ScenarioError;
-use crate::history::{FaultKind, MinimumEvidence, PartitionSeen, Phase, TopicPartition};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{FaultKind, MinimumEvidence, PartitionSeen, TopicPartition};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub const SCENARIO: Scenario = Scenario {
@@ -43,7 +43,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let follower = run.pick_follower(partition, &[leader])?;
 
     run.step("shrinking the ISR to the leader");
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let unavailable = run.allow_stalls(UNAVAILABLE);
     let stop = run.nemesis()?.stop(&[follower]).await?;
     wait_for_metadata(run, "the ISR shrinks to the leader", leader, |seen| {

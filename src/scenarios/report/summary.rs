@@ -245,10 +245,10 @@ fn record_counts(run: &RunReport) -> Option<String> {
 }
 
 fn reduced_load(load: LoadReduction) -> String {
-    let records =
-        (load.divisor > 1).then(|| format!(", and sent 1/{} of the records", load.divisor));
+    let records = (load.divisor > 1)
+        .then(|| format!(", and sent 1/{} as many records per second", load.divisor));
     format!(
-        "the cluster could not keep up, so the producers waited {:.0} ms longer between requests{}",
+        "the full load was too much for this machine, so the producers waited {:.0} ms longer between requests{}",
         load.pause.ms(),
         records.unwrap_or_default()
     )

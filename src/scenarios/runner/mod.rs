@@ -45,6 +45,7 @@ use expectations::missed_deadline;
 pub use moves::{Mover, Placement};
 pub use readiness::KnownDefects;
 pub use scenario::{Need, Scenario};
+pub(crate) use scenario_run::Majority;
 pub use scenario_run::ScenarioRun;
 pub use target::Target;
 use target::TargetCluster;

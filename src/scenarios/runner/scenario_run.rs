@@ -27,6 +27,15 @@ use crate::workload::{LoadTopic, Replica, RunContext, Workload, abort, start_met
 const MAX_FAULT_DURATION: Duration = Duration::from_mins(1);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Whether a majority of every partition's voters can reach each other during a phase.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Majority {
+    /// A PASS needs acked records from the phase.
+    Kept,
+    /// The phase may have no acked record.
+    Lost,
+}
+
 /// A running scenario and its cluster.
 ///
 /// Each method that waits for the cluster or reads from it fails with [`ScenarioError::TimedOut`] at its
@@ -209,21 +218,24 @@ impl ScenarioRun {
         futures::future::try_join_all(views).await
     }
 
-    /// Records that the scenario enters `phase`. `has_quorum` is true if, during this phase, a majority of every
-    /// partition's voters can reach each other.
-    pub(crate) fn enter_phase(&self, phase: Phase, has_quorum: bool) {
+    /// Records that the scenario begins to inject faults. Call it again if `majority` changes.
+    pub(crate) fn enter_fault_phase(&self, majority: Majority) {
+        self.enter_phase(Phase::During, majority);
+    }
+
+    fn enter_phase(&self, phase: Phase, majority: Majority) {
         let at = self.now();
         self.record(Event::Phase(PhaseMark {
             at,
             phase,
-            quorum: has_quorum,
+            quorum: majority == Majority::Kept,
         }));
     }
 
     /// Begins the scenario's initial, fault-free phase, and waits until records are acked and consumed. If the wait
     /// times out, records a scenario failure but returns `Ok`, so that the later phases still run.
     pub(crate) async fn begin_initial_phase(&self) -> Result<(), ScenarioError> {
-        self.enter_phase(Phase::Before, true);
+        self.enter_phase(Phase::Before, Majority::Kept);
         self.expect_in_time(self.wait_for_acks("load before the fault").await)?;
         self.expect_in_time(self.wait_until_load_is_carried().await)
     }
@@ -234,7 +246,7 @@ impl ScenarioRun {
     /// checker. Fails if one of these steps times out.
     pub async fn finish(&mut self) -> Result<(), ScenarioError> {
         self.record_all_healed();
-        self.enter_phase(Phase::After, true);
+        self.enter_phase(Phase::After, Majority::Kept);
         self.add_new_clients().await?;
         self.wait_for_acks("load after healing").await?;
         self.run_final_checks().await

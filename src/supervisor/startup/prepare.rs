@@ -9,7 +9,7 @@ use std::path::Path;
 
 use chronik_model::defaults::{
     FIRST_WAL_BYTES, LOW_DISK_SPACE, MAX_RELAYED_NODES, NODES, ORPHAN_EXIT_TIMEOUT,
-    ORPHAN_RETRY_PAUSE, PORT_STRIDE, WAL_BYTES,
+    ORPHAN_RETRY_PAUSE, PORT_BASE, PORT_STRIDE, WAL_BYTES,
 };
 use chronik_model::security::Security;
 use chronik_model::{Capability, ClusterId, ClusterSpec, Engine, PortPlan, Service, Settings};
@@ -350,8 +350,12 @@ pub(super) fn conflict(
 }
 
 pub(super) fn moved(acquired: &AcquiredPorts) -> Option<String> {
-    let by = acquired.moved_by;
-    (by > 0).then(|| format!("a default port is taken, or belongs to a stopped cluster: all ports were moved up by {by}"))
+    let first = PORT_BASE + acquired.moved_by;
+    (first > PORT_BASE).then(|| {
+        format!(
+            "the ports of this cluster begin at {first} instead of {PORT_BASE}, because another cluster or program has one of the usual ports"
+        )
+    })
 }
 
 fn new_spec(request: &LaunchRequest, plan: &PortPlan) -> ClusterSpec {

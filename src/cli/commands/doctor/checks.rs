@@ -110,7 +110,7 @@ pub(super) fn check_machine(
     match owner {
         PortPlanOwner::Running(cluster) => findings.push(Finding::good(
             "ports",
-            format!("cluster {cluster} is running and uses the ports of its plan"),
+            format!("cluster {cluster} is running, and has all its ports"),
         )),
         PortPlanOwner::Stopped(cluster) => {
             findings.extend(port_plan(user_dirs, plan, Some(cluster)));

@@ -31,8 +31,8 @@ use round::{ChaosRound, TimedFault};
 
 use super::{PARTITIONS, SMALL_SEGMENTS};
 use crate::error::ScenarioError;
-use crate::history::{ClientKind, FaultKind, FaultNumber, MinimumEvidence, Phase, TopicPartition};
-use crate::runner::{Need, Placement, Scenario, ScenarioRun};
+use crate::history::{ClientKind, FaultKind, FaultNumber, MinimumEvidence, TopicPartition};
+use crate::runner::{Majority, Need, Placement, Scenario, ScenarioRun};
 use crate::workload::{GroupKind, IdleConsumers, LoadProfile, LoadTopic, Operator, Removal};
 
 const NAME: &str = "chaos";
@@ -274,7 +274,7 @@ async fn create_again_behind_cut(
     run.step(&format!(
         "creating a topic again while {leader}..{node} is cut"
     ));
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     let _exception = run.allow_stalls(OLD_METADATA);
     let readers: Vec<_> = invoices
         .all_partitions()
@@ -308,7 +308,7 @@ async fn run_round(
     moves: &[Vec<TimedMove>],
     operations: impl Future,
 ) -> Result<bool, ScenarioError> {
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
     let disk_fault = run
         .nemesis()?
@@ -326,7 +326,7 @@ async fn run_round(
     injected?;
     run.nemesis()?.end(disk_fault).await?;
     drop(overlapping);
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     Ok(has_moved)
 }
 

@@ -11,8 +11,8 @@ use super::round::ChaosRound;
 use super::{NAME, OVERLAPPING_FAULTS, REQUIREMENT, SUMMARY, inject_and_revert, start_load};
 use crate::catalog::PARTITIONS;
 use crate::error::ScenarioError;
-use crate::history::{ClientKind, FaultKind, MinimumEvidence, Phase};
-use crate::runner::{Need, Scenario, ScenarioRun};
+use crate::history::{ClientKind, FaultKind, MinimumEvidence};
+use crate::runner::{Majority, Need, Scenario, ScenarioRun};
 use crate::workload::LoadProfile;
 
 pub(super) const SCENARIO: Scenario = Scenario {
@@ -78,13 +78,13 @@ fn allowed_round(run: &ScenarioRun, rng: &mut StdRng) -> ChaosRound {
 }
 
 async fn run_round(run: &mut ScenarioRun, round: &ChaosRound) -> Result<(), ScenarioError> {
-    run.enter_phase(Phase::During, false);
+    run.enter_fault_phase(Majority::Lost);
     let overlapping = run.allow_stalls(OVERLAPPING_FAULTS);
     inject_and_revert(run, round).await?;
     run.step("waiting until all nodes are ready");
     run.nemesis()?.handle()?.heal(HealScope::All).await?;
     drop(overlapping);
-    run.enter_phase(Phase::During, true);
+    run.enter_fault_phase(Majority::Kept);
     for topic in &run.topics {
         run.wait_poll_until_synced(&topic.name, topic.partitions)
             .await?;

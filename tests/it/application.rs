@@ -50,12 +50,8 @@ fn the_exit_code_of_the_run_command_reports_the_verdict_or_a_child_process_failu
     let user = User::new();
     let code = |script: &str| run(&user, "--expect a.id->b.of", script).0;
     let input = r#"$0 topic create a; echo '{"id":1}' | $0 produce a"#;
-    assert_eq!(
-        code(&format!(
-            r#"{input}; $0 topic create b; echo '{{"of":1}}' | $0 produce b"#
-        )),
-        0
-    );
+    let complete = format!(r#"{input}; $0 topic create b; echo '{{"of":1}}' | $0 produce b"#);
+    assert_eq!(code(&complete), 0);
     assert_eq!(code("true"), 7);
     assert_eq!(code(input), 7);
     assert!(!user.path("tmp/report").exists());
@@ -67,6 +63,12 @@ fn the_exit_code_of_the_run_command_reports_the_verdict_or_a_child_process_failu
     );
     assert!(user.path("tmp/report/report.html").exists());
     assert_eq!(code(&format!("{input}; exit 42")), 42);
+
+    // A PASS replaces the report of the FAIL.
+    let junit = || std::fs::read_to_string(user.path("tmp/report/junit.xml")).unwrap();
+    assert!(junit().contains("<failure"));
+    assert_eq!(code(&complete), 0);
+    assert!(!junit().contains("<failure"));
 }
 
 #[test]

@@ -288,7 +288,12 @@ async fn judge(
         hints: Vec::new(),
         ..failure
     })?;
-    let default = || (report.conclusion() == Conclusion::Fail).then(verdict::default_directory);
+    let default = || {
+        let directory = verdict::default_directory();
+        // The report of an earlier run would contradict this verdict.
+        (report.conclusion() == Conclusion::Fail || verdict::has_report(directory))
+            .then_some(directory)
+    };
     let mut outcome = verdict::outcome(
         printer,
         &report,

@@ -349,9 +349,7 @@ pub(crate) fn verify(printer: &Printer, path: &Path) -> CommandResult {
 /// writing to `report` would overwrite one of the user's files.
 pub(crate) fn default_directory() -> &'static Path {
     let directory = Path::new("report");
-    let page = std::fs::read_to_string(directory.join(PAGE));
-    let is_ours = page.is_ok_and(|html| html.contains("chronik-dev verdict</title>"));
-    if is_ours
+    if has_report(directory)
         || [PAGE, JUNIT]
             .iter()
             .all(|file| !directory.join(file).exists())
@@ -360,4 +358,10 @@ pub(crate) fn default_directory() -> &'static Path {
     } else {
         Path::new("chronik-report")
     }
+}
+
+/// Whether `directory` has the report of an earlier verdict.
+pub(crate) fn has_report(directory: &Path) -> bool {
+    let page = std::fs::read_to_string(directory.join(PAGE));
+    page.is_ok_and(|html| html.contains("chronik-dev verdict</title>"))
 }

@@ -16,7 +16,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from engines import NEW, engine
-from registries import HERE, INSTALLED, pypi
+from registries import HERE, INSTALLED, need, pypi
 from services import postgres, server_programs
 
 QUICK = None
@@ -48,6 +48,7 @@ class Reader:
         if command.endswith("# Ctrl-C stops it"):
             # `timeout` exits with 124 only if the command was still running.
             command, code = f"timeout --signal=INT {TIME_BEFORE_CTRL_C} {command}", 124
+        command = command.replace("postgresql://localhost/", f"postgresql://localhost:{self.variables['PGPORT']}/")
         script = self.shell_setup + command.replace("~/", f"{self.folder}/")
         result = self.shell(script)
         output = result.stdout + result.stderr
@@ -83,7 +84,8 @@ def line_pattern(shown):
 
 
 def tools(binary, folder, database_url):
-    """Returns the variables of a user who has chronik-dev, Python's Kafka client, pytest and a PostgreSQL server."""
+    """Returns the variables of a user who has chronik-dev, Python's Kafka client, pytest, kcat and PostgreSQL."""
+    need("kcat", "kcat")
     packages = INSTALLED / "pages"
     pypi("pytest==8.4.2", "confluent-kafka=={}")(packages, "2.16.0")
     programs = folder / ".bin"

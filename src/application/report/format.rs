@@ -67,20 +67,25 @@ fn describe_service_fault(fault: ServiceFault) -> String {
 
 fn describe_dependency_fault(port: u16, fault: DependencyFault) -> String {
     let server = format!("the dependency on port {port}");
-    let message = |number| format!("an input's {} message to {server}", ordinal(number));
+    let request = |number| {
+        format!(
+            "a request to {server} (the {} for one input record)",
+            ordinal(number)
+        )
+    };
     match fault {
-        DependencyFault::HoldMessage(number) => format!("the test held back {}", message(number)),
+        DependencyFault::HoldMessage(number) => format!("the test held back {}", request(number)),
         DependencyFault::HoldResponse(number) => {
-            format!("the test held back the response to {}", message(number))
+            format!("the test held back the response to {}", request(number))
         }
-        DependencyFault::FailMessage(number) => format!("the test dropped {}", message(number)),
+        DependencyFault::FailMessage(number) => format!("the test dropped {}", request(number)),
         DependencyFault::LoseResponse(number) => {
-            format!("the test dropped the response to {}", message(number))
+            format!("the test dropped the response to {}", request(number))
         }
-        DependencyFault::RejectStatement => format!("one message to {server} got an error"),
-        DependencyFault::RejectAll => format!("all messages to {server} got errors"),
+        DependencyFault::RejectStatement => format!("one request to {server} got an error"),
+        DependencyFault::RejectAll => format!("all requests to {server} got errors"),
         DependencyFault::DeclineTls => format!("the test declined TLS to {server}"),
-        DependencyFault::HoldAll => format!("the test held back all messages to {server}"),
+        DependencyFault::HoldAll => format!("the test held back all requests to {server}"),
         DependencyFault::Down => format!("{server} was cut off"),
         DependencyFault::Up => format!("{server} became reachable again"),
     }

@@ -118,11 +118,12 @@ impl ClientSummary {
         let about: Vec<_> = software
             .chain(self.groups.iter().map(|group| format!("group {group}")))
             .collect();
-        let name = Some(self.client_id.as_str())
-            .filter(|id| !id.is_empty())
-            .unwrap_or("no client.id");
+        let name = match self.client_id.as_str() {
+            "" => String::from("client without a client.id"),
+            id => format!("client {id}"),
+        };
         if about.is_empty() {
-            name.to_owned()
+            name
         } else {
             format!("{name} ({})", about.join(", "))
         }
@@ -139,7 +140,7 @@ impl ClientSummary {
             facts.push((
                 "produced",
                 format!(
-                    "{} sent, {acked} acknowledged",
+                    "{} left the client, {acked} acknowledged",
                     format_count(self.produced, "record")
                 ),
             ));

@@ -53,7 +53,10 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
         let names: Vec<_> = optional.iter().map(ToString::to_string).collect();
         facts.push((
             "not run",
-            format!("optional rounds, which need --also {}", names.join(",")),
+            format!(
+                "optional rounds; to run them, add --also {}",
+                names.join(",")
+            ),
         ));
     }
     Section::of_facts("rounds", facts)
@@ -62,13 +65,13 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
 pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
-        "add kill-after-write to --only: that round watches which message changes the store"
+        "the round kill-after-write checks this, but --only has left it out; run all rounds when you are done"
     } else {
-        "if the service reaches the store over TCP, name its address with --dependency"
+        "if the service writes there over TCP, name the address of the server with --dependency"
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
-            "the test could not confirm that a fault has hit a write to {side}"
+            "it is not confirmed that the faults hit the connection that writes to {side}"
         ))
         .detail(remedy)
     });

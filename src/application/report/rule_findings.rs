@@ -379,9 +379,8 @@ fn advice(repair: Repair) -> &'static str {
         }
         Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
         Repair::Outbox => {
-            "check the result of each send, and let the producer retry for longer than a failover takes; \
-             if the service produces an event for a database row, store the event in the transaction of that row (an outbox), \
-             and mark it as sent only after Kafka has acknowledged it"
+            "the service gave up on these records, or never sent them; it must send each record until Kafka has acknowledged it, \
+             so check its timeouts and the result of each send; to survive a crash too, it must keep unsent records in an outbox table"
         }
         Repair::Transactions => {
             "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"

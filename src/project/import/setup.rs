@@ -18,7 +18,7 @@ use crate::{is_low_replication_factor, prevents_failover};
 
 /// A name that is further from every setting belongs to the image or to a plugin.
 const MAX_TYPOS: usize = 2;
-const FAILOVER_REASON: &str = "three nodes and replicas let a leader fail over";
+const FAILOVER_REASON: &str = "dropped: a failover needs three replicas";
 
 /// The configs of one broker, by Kafka's names.
 pub(super) type BrokerProperties = BTreeMap<String, String>;

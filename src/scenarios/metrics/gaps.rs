@@ -44,14 +44,18 @@ impl ClientProgress<'_> {
         Interval {
             from: Micros::of(gap.during.end.duration().saturating_sub(gap.length)),
             to: gap.during.end,
-            what: format!("{}, {partition}", self.span.client),
+            what: format!("{} on {partition}", self.span.client),
         }
     }
 
     /// The longest time in which the client waited without progress; `None` if it never waited.
     pub(crate) fn longest_wait(&self, history: &History) -> Option<Interval> {
         let longest = self.gaps.iter().max_by_key(|gap| gap.length);
-        Some(self.interval(history, longest?))
+        let interval = self.interval(history, longest?);
+        Some(Interval {
+            what: format!("no progress for {}", interval.what),
+            ..interval
+        })
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "kill-before-write",
-        description: "The test held back a message to the dependency, and killed the service. The message never arrived.",
+        description: "The test held back a request to the dependency, and killed the service. The request never arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 14,
@@ -42,7 +42,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: KILL_AFTER_WRITE,
-        description: "The test killed the service right after the dependency had executed a message.",
+        description: "The test killed the service right after the dependency had executed a request.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 5,
@@ -51,7 +51,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "failed-write",
-        description: "The test reset the connection to the dependency before a message arrived.",
+        description: "The test reset the connection to the dependency before a request arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 4,
@@ -60,7 +60,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "lost-write-response",
-        description: "The dependency executed a message, but the test reset the connection instead of delivering the response.",
+        description: "The dependency executed a request, but the test reset the connection instead of delivering the response.",
         needs: &[Dependency],
         selection: Selection::Default,
         seconds: 4,

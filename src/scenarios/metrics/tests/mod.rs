@@ -289,7 +289,10 @@ fn the_measured_failover_time_ends_with_the_new_leaders_first_ack() {
         .measured_interval(Metric::LongestGap)
         .cloned();
     assert_eq!(span(gap.as_ref()), Some((1150, 9000)));
-    assert_eq!(gap.unwrap().what, "plain producer, orders-0");
+    assert_eq!(
+        gap.unwrap().what,
+        "no progress for plain producer on orders-0"
+    );
 }
 
 #[test]

@@ -32,7 +32,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if harness.plan.feed.command.is_some() && harness.has_step(FaultApi::Produce) {
         // A handler, an outbox and a consumer send their messages in no fixed order.
         return Err(RoundEnd::not_tested(
-            "the test may not have paused the consumer at each of its messages to the dependency; test the consumer alone with --feed",
+            "the test may not have paused the consumer at each of its requests to the dependency; test the consumer alone with --feed",
         ));
     }
     if samples > MAX_SAMPLES {

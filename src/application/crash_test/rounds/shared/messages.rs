@@ -264,7 +264,7 @@ async fn list_untested_stores(
 pub(crate) fn missed_dependency(harness: &Harness<'_>, dependency: usize) -> RoundEnd {
     let address = harness.plan.dependencies[dependency].address();
     RoundEnd::missed(format!(
-        "the records caused no message to {address} in time: check --dependency, or raise --timeout"
+        "the records caused no request to {address} in time: check --dependency, or raise --timeout"
     ))
 }
 

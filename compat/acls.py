@@ -17,7 +17,7 @@ from apache import Apache
 from applications import EXAMPLES, command
 from engines import NEWEST
 from production import until
-from registries import INSTALLED, maven, run
+from registries import INSTALLED, PROGRAMS, maven, run
 
 QUICK = "the example"
 EXAMPLE = EXAMPLES / "acls"
@@ -125,6 +125,15 @@ def replay_on_kafka(binary):
         assert sorted(keys) == sorted(json.loads(line)["key"] for line in SEED.splitlines()), keys
 
 
+def fault_on_denied_writes(binary):
+    """The example's user may write to `invoices`, but not to `orders`. A fault on denied writes has tested nothing."""
+    program = command(PROGRAMS / "paced_writes.py")
+    words = [binary, "run", "--allow", "denied", "--faults", "retry-produce", "--", *program]
+    for topic, exit_code in ("invoices", 0), ("orders", 7):
+        result = subprocess.run([*words, topic], cwd=EXAMPLE, **STREAMS)
+        assert result.returncode == exit_code, result.stdout + result.stderr
+
+
 def is_listening():
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", SASL_PORT)) == 0
@@ -159,4 +168,5 @@ class Administrator:
 
 def cases(binary):
     yield "the example", partial(complete_example, binary)
+    yield "a fault that hits only denied writes", partial(fault_on_denied_writes, binary)
     yield "from no ACL, here and on Apache Kafka", partial(replay_on_kafka, binary)

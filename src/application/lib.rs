@@ -20,12 +20,13 @@ pub mod run;
 mod tests;
 mod topics;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_model::rule::{Rule, Side};
 use chronik_model::{ClusterSpec, SyncMode};
-use chronik_supervisor::ClusterHandle;
 use chronik_supervisor::traffic::{Partition, Traffic};
+use chronik_supervisor::{ClusterHandle, FaultId};
 use report::ApplicationReport;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -114,6 +115,16 @@ impl Recording {
             .rules
             .iter()
             .any(|rule| self.sides(partition).contains(&rule.input))
+    }
+
+    /// The faults that may have hit only requests that an ACL denies. A test that expects no denial has none, because any
+    /// denial fails that test.
+    fn doubtful_faults(&self) -> BTreeSet<FaultId> {
+        if self.options.allowed.contains(&FindingKind::Denied) {
+            self.traffic.unconfirmed_faults.clone()
+        } else {
+            BTreeSet::new()
+        }
     }
 
     fn is_output(&self, partition: &Partition) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{FaultPeriod, SentBatch, Traffic};
+use chronik_supervisor::traffic::{FaultPeriod, Traffic};
 use chronik_supervisor::{ClientEffect, ClientFault, DiskFault, Fault};
 
 use super::matching::Matching;
@@ -22,7 +22,10 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         traffic, options, ..
     } = recording;
     let unread = traffic.unread_connections;
-    let is_silent = traffic.batches.iter().all(SentBatch::was_denied)
+    let is_silent = traffic
+        .batches
+        .iter()
+        .all(|batch| traffic.may_have_been_denied(batch))
         && traffic.fetches.iter().all(|fetch| fetch.records == 0);
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
@@ -35,6 +38,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
             .interrupted_with
             .map(|code| RunProblem::CommandInterrupted { code }),
     ];
+    let doubtful = recording.doubtful_faults();
     let missed = options.faults.iter().filter(|requested| {
         !traffic.faults.iter().any(|period| {
             requested.injections.contains(&period.id) && has_met_traffic(period, recording)
@@ -49,7 +53,13 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
                 .map(|name| RunProblem::RefusedRequest(name)),
         )
         .chain(traffic.refusals.iter().map(RunProblem::Refused))
-        .chain(missed.map(|requested| RunProblem::NoHit(requested.fault)))
+        .chain(missed.map(|requested| {
+            if requested.injections.iter().any(|id| doubtful.contains(id)) {
+                RunProblem::DoubtfulHit(requested.fault)
+            } else {
+                RunProblem::NoHit(requested.fault)
+            }
+        }))
         .collect()
 }
 
@@ -64,7 +74,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             .saturating_add(RECONNECT_BACKOFF);
     let mut batches = traffic.batches.iter().filter(|batch| {
         during.contains(&batch.ended)
-            && !batch.was_denied()
+            && !traffic.may_have_been_denied(batch)
             && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
     });
     match period.fault {
@@ -73,7 +83,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             ..
         }) => traffic.late_deliveries > 0,
         // These are recorded only when they hit.
-        Fault::Client(_) => true,
+        Fault::Client(_) => !recording.doubtful_faults().contains(&period.id),
         Fault::Application(_) => has_closed_connection(period.began, traffic),
         // A full disk affects only the writes that it rejects.
         Fault::Disk(_, DiskFault::Full) => batches.any(|batch| batch.acked_offset().is_none()),

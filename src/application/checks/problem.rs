@@ -153,6 +153,8 @@ pub(crate) enum RunProblem<'a> {
     RecordingFull(Duration),
     NoTraffic,
     NoHit(RunFault),
+    /// The fault may have hit only requests that an ACL denies.
+    DoubtfulHit(RunFault),
     CommandFailed {
         code: i32,
     },

@@ -265,6 +265,7 @@ impl<'a> CrashTest<'a> {
 async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     harness.mark(&format!("{ROUND_MARK} {round}"));
     let steps_before = harness.activity.steps.clone();
+    let doubtful_before = harness.checker.recording.doubtful_faults();
     let status = status_so_far(round.run(harness).await)?;
     if round.has_fault() {
         harness.environment.heal(HealScope::All).await?;
@@ -286,7 +287,18 @@ async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     if harness.instances.has_second() {
         harness.redeploy().await?;
     }
-    end_with(status)
+    end_with(status)?;
+    if !harness
+        .checker
+        .recording
+        .doubtful_faults()
+        .is_subset(&doubtful_before)
+    {
+        return Err(RoundEnd::missed(
+            "the injected error may have hit only a request that an ACL denies",
+        ));
+    }
+    Ok(())
 }
 
 fn into_status(outcome: Outcome) -> Result<RoundStatus, CrashTestError> {

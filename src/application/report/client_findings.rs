@@ -239,12 +239,19 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             FindingKind::NoTraffic,
             "no client produced or consumed a record",
         )
-        .detail("does the application connect to $KAFKA_BOOTSTRAP_SERVERS?"),
+        .detail(
+            "does the application connect to $KAFKA_BOOTSTRAP_SERVERS, and may it use its topics?",
+        ),
         RunProblem::NoHit(fault) => finding(
             FindingKind::NoFault,
             &format!("the fault {fault} did not hit the application while it produced or consumed"),
         )
         .detail("so this run does not show whether the application survives that fault"),
+        RunProblem::DoubtfulHit(fault) => finding(
+            FindingKind::NoFault,
+            &format!("the fault {fault} may have hit only a request that an ACL denies"),
+        )
+        .detail("with --allow denied, an injected error counts only if a later request of the same kind succeeds"),
         RunProblem::CommandFailed { code } => finding(
             FindingKind::CommandFailed,
             &format!("the command exited with code {code}"),

@@ -2,10 +2,10 @@
 //! which is also its key.
 
 mod acked;
+mod denials;
 mod rules;
 
-use chronik_model::acl::{Acl, Denial, Operation, Principal};
-use chronik_model::{NodeId, Refusal};
+use chronik_model::NodeId;
 use chronik_protocol::records::Record;
 use chronik_report::Conclusion;
 use chronik_supervisor::traffic::*;
@@ -335,51 +335,6 @@ fn the_verdict_is_unknown_if_no_traffic_or_no_requested_fault_was_observed() {
     run().acked("a").expect("in -> out").finds(&[Undecided]);
     let unharmed = run().acked("a").requests(RunFault::LeaderKill);
     assert_eq!(unharmed.finds(&[NoFault]).conclusion(), Conclusion::Unknown);
-}
-
-#[test]
-fn a_denial_replaces_the_finding_of_no_traffic_only_if_it_fails_the_verdict() {
-    let denial = Denial {
-        is_administrative: false,
-        needed: Acl::allowing(Principal::user("shop"), Operation::Write.topic("out")),
-        denied_by: None,
-    };
-    let denied = run().with(|run| run.traffic.refusals.push(Refusal::Denied(denial.into())));
-    assert_eq!(
-        denied.clone().finds(&[Denied]).conclusion(),
-        Conclusion::Fail
-    );
-    let expected = denied.with(|run| run.options.allowed.push(Denied));
-    assert_eq!(
-        expected.finds(&[NoTraffic, Denied]).conclusion(),
-        Conclusion::Unknown
-    );
-}
-
-#[test]
-fn an_allowed_denial_excuses_only_the_records_that_were_denied() {
-    let denied = BatchResult::Unacked {
-        error: Some(chronik_client::ErrorCode::TOPIC_AUTHORIZATION_FAILED.0),
-        digests: vec![b'a'.into()],
-    };
-    run().acked("c").sent("a", denied.clone()).finds(&[Unacked]);
-    let allowing = run().with(|run| run.options.allowed.push(Denied));
-    let expected = allowing.clone().acked("c").sent("a", denied.clone());
-    expected.clone().finds(&[]);
-    expected.failed("b").finds(&[Unacked]);
-
-    // A denied record is no evidence for a PASS.
-    allowing
-        .clone()
-        .sent("a", denied.clone())
-        .finds(&[NoTraffic]);
-    let killed = allowing
-        .acked("c")
-        .after(1)
-        .requests(RunFault::LeaderKill)
-        .fault(KILL);
-    killed.clone().acked("a").finds(&[]);
-    killed.sent("a", denied).finds(&[NoFault]);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::ErrorCode;
 use chronik_model::Refusal;
+use chronik_model::defaults::MAX_SHOWN_REFUSALS;
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +37,10 @@ pub struct Traffic {
     pub late_deliveries: u32,
     pub incidents: Vec<Incident>,
     pub faults: Vec<FaultPeriod>,
+    /// The faults that have injected an error into a request, after which the client has had no success with such a request.
+    /// An ACL may deny that request anyway.
+    #[serde(default)]
+    pub unconfirmed_faults: BTreeSet<FaultId>,
     /// When clients closed their connections, by the number of the connection.
     pub closed: BTreeMap<u64, Duration>,
     /// Each by its real name, and by the name that its events have got at the deletion.
@@ -239,6 +244,16 @@ impl Traffic {
         self.refused_requests
             .iter()
             .filter(|_| self.refusals.is_empty())
+    }
+
+    /// Whether an ACL has denied the batch, or may have. With `acks=0`, no response says which batches a denial has hit.
+    pub fn may_have_been_denied(&self, batch: &SentBatch) -> bool {
+        if batch.acks != 0 {
+            return batch.was_denied();
+        }
+        let names_topic = |refusal: &Refusal| matches!(refusal, Refusal::Denied(denial) if denial.needed.pattern.name == *batch.partition.topic);
+        // A full list may lack the denial of this topic.
+        self.refusals.len() >= MAX_SHOWN_REFUSALS || self.refusals.iter().any(names_topic)
     }
 
     /// The consumer groups that clients have joined or committed offsets to.

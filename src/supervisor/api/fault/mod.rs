@@ -31,7 +31,7 @@ pub enum Fault {
 }
 
 /// The number of a fault, counted from 1 since the supervisor started.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FaultId(pub u64);
 

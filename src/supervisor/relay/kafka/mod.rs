@@ -14,6 +14,7 @@
 mod bootstrap;
 mod connection;
 mod deleted_topics;
+mod denials;
 mod gateway;
 mod observer;
 pub(crate) mod recorder;

@@ -12,13 +12,15 @@ use kafka_protocol::messages::{
     TopicName,
 };
 
+use super::denials::Sender;
 use super::recorder::SharedRecorder;
 use super::result_codes::{ResultCode, api_of, result_codes};
-use crate::FaultApi;
+use super::rewrite::Rejection;
 use crate::api::traffic::{
     BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, ProducerEpoch,
     SentBatch, TransactionEnd, digest,
 };
+use crate::{FaultApi, FaultId};
 
 /// Errors that are a normal part of joining a group.
 const ROUTINE: [ResponseError; 2] = [
@@ -156,6 +158,36 @@ impl ConnectionObserver {
         }
     }
 
+    /// Whether the node has denied this client's last request of this kind, for the same topics and group.
+    pub(super) fn expects_denial(&self, request: &RequestKind) -> bool {
+        self.recorder
+            .lock()
+            .denials
+            .expects_denial(self.client, request)
+    }
+
+    /// Notes that `fault` has kept the request, or a part of it, from the node.
+    pub(super) fn note_rejection(
+        &self,
+        fault: FaultId,
+        request: &RequestKind,
+        rejection: &Rejection,
+    ) {
+        let forwarded = match rejection {
+            Rejection::Whole(_) => None,
+            Rejection::Part(_, rest) => Some(&**rest),
+        };
+        let denials = &mut self.recorder.lock().denials;
+        denials.note_injected_error(self.sender(), fault, request, forwarded);
+    }
+
+    fn sender(&self) -> Sender {
+        Sender {
+            client: self.client,
+            connection: self.connection,
+        }
+    }
+
     /// Notes that a request has arrived, whether it was decoded or not.
     pub(super) fn note_frame(&self) {
         let now = self.recorder.lock().now();
@@ -227,11 +259,21 @@ impl ConnectionObserver {
 
 impl Drop for ConnectionObserver {
     fn drop(&mut self) {
-        self.recorder.lock().disconnect();
+        let mut recorder = self.recorder.lock();
+        recorder.denials.note_disconnect(self.connection);
+        recorder.disconnect();
     }
 }
 
 impl ObservedRequest<'_> {
+    /// Notes what the ACLs have denied. `response` must be the node's own, without injected errors.
+    pub(super) fn note_denials(&self, response: &ResponseKind) {
+        let Some(request) = &self.body else { return };
+        let results = result_codes(response);
+        let denials = &mut self.observer.recorder.lock().denials;
+        denials.note_results(self.observer.sender(), request, &results);
+    }
+
     /// Adds the broker's `response` to the recording of client traffic. This covers errors, produced and fetched
     /// records, and committed offsets.
     ///

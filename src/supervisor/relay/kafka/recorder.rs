@@ -8,6 +8,7 @@ use chronik_client::producer::now_ms;
 use chronik_model::{NodeId, Refusal, defaults};
 
 use super::deleted_topics::TopicCopy;
+use super::denials::DenialTracker;
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
@@ -38,6 +39,7 @@ pub(crate) struct TrafficRecorder {
     /// By topic, until its deletion has succeeded.
     pub(super) topic_copies: HashMap<String, TopicCopy>,
     pub(super) copied_bytes: usize,
+    pub(super) denials: DenialTracker,
     bytes: usize,
 }
 
@@ -57,6 +59,7 @@ impl SharedRecorder {
             committed: HashMap::new(),
             topic_copies: HashMap::new(),
             copied_bytes: 0,
+            denials: DenialTracker::default(),
             bytes: 0,
         })))
     }
@@ -103,6 +106,7 @@ impl TrafficRecorder {
         };
         self.topic_copies.clear();
         self.copied_bytes = 0;
+        self.denials = DenialTracker::default();
         self.fetched.clear();
         self.committed.clear();
     }
@@ -122,6 +126,7 @@ impl TrafficRecorder {
     pub(crate) fn snapshot(&self) -> Traffic {
         Traffic {
             now: self.now(),
+            unconfirmed_faults: self.denials.unconfirmed_faults(),
             ..self.traffic.clone()
         }
     }

@@ -4,15 +4,32 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{RequestKind, ResponseKind};
+use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
 
 use super::late_request::{self, LateRequest};
 use super::{ActiveClientFault, ClientConnection};
 use crate::api::{ClientEffect, ClientFault, Fault, FaultApi, FaultId};
+use crate::relay::kafka::denials::is_denied;
 use crate::relay::kafka::result_codes::result_codes;
-use crate::relay::kafka::rewrite;
+use crate::relay::kafka::rewrite::{self, Rejection};
 
 impl ClientConnection {
+    /// The kind of the request, as faults name it. `None` if no fault may be used up by the request.
+    pub(super) fn step_of(&self, api: ApiKey, request: &RequestKind) -> Option<FaultApi> {
+        let step = FaultApi::of(api, request)?;
+        (!self.observer.expects_denial(request) || self.has_fault_without_count(step))
+            .then_some(step)
+    }
+
+    /// Such a fault hits every request, so no request can use it up.
+    fn has_fault_without_count(&self, step: FaultApi) -> bool {
+        let faults = self.route.faults.borrow();
+        faults
+            .iter()
+            .filter_map(|active| active.fault.effect.filter())
+            .any(|filter| filter.api == step && filter.count.is_none())
+    }
+
     pub(super) fn keep_for_later(
         &self,
         step: Option<FaultApi>,
@@ -26,6 +43,21 @@ impl ClientConnection {
             }
             _ => None,
         })
+        .map(|(_, late)| late)
+    }
+
+    /// Returns the error response if a fault keeps the request, or a part of it, from the node.
+    pub(super) fn reject(
+        &self,
+        step: Option<FaultApi>,
+        request: &RequestKind,
+    ) -> Option<Rejection> {
+        let (fault, rejection) = self.use_fault(step, |effect| match effect {
+            ClientEffect::Fail(filter, code) => rewrite::reject(request, filter, *code),
+            _ => None,
+        })?;
+        self.observer.note_rejection(fault, request, &rejection);
+        Some(rejection)
     }
 
     /// Returns whether a fault has put an error code into the response.
@@ -35,7 +67,7 @@ impl ClientConnection {
         response: &mut ResponseKind,
     ) -> bool {
         let failed = self.use_fault(step, |effect| match effect {
-            ClientEffect::Fail(filter, code) => {
+            ClientEffect::Fail(filter, code) if !is_denied(&result_codes(response)) => {
                 rewrite::fail_response(response, filter, *code).then_some(())
             }
             _ => None,
@@ -58,12 +90,13 @@ impl ClientConnection {
         lost.is_some()
     }
 
-    /// Tries the faults for an API, and counts the first one for which `apply` returns a value.
-    pub(super) fn use_fault<T>(
+    /// Tries the faults for an API, and counts the first one for which `apply` returns a value. Returns that fault's id
+    /// and the value.
+    fn use_fault<T>(
         &self,
         step: Option<FaultApi>,
         mut apply: impl FnMut(&ClientEffect) -> Option<T>,
-    ) -> Option<T> {
+    ) -> Option<(FaultId, T)> {
         let mut result = None;
         self.route.faults.send_if_modified(|faults| {
             let used_up = faults.extract_if(.., |ActiveClientFault { id, fault, used }| {
@@ -71,7 +104,7 @@ impl ClientConnection {
                     return false;
                 };
                 if result.is_none() && Some(filter.api) == step && self.is_hit_by(fault) {
-                    result = apply(&fault.effect);
+                    result = apply(&fault.effect).map(|value| (*id, value));
                     if result.is_some() {
                         *used = used.saturating_add(1);
                         self.note_hit(*id, fault);

@@ -241,7 +241,7 @@ impl ClientConnection {
                 pending = Some(refusal);
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
-                let step = FaultApi::of(api, &body);
+                let step = self.step_of(api, &body);
                 if !requests.stays_open_during(self.hold(step, &body)).await {
                     drop(self.observer.record_request(body));
                     break;
@@ -256,12 +256,7 @@ impl ClientConnection {
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
-                let rejection = self.use_fault(step, |effect| match effect {
-                    ClientEffect::Fail(filter, code) if !is_cut => {
-                        rewrite::reject(&body, filter, *code)
-                    }
-                    _ => None,
-                });
+                let rejection = self.reject(step.filter(|_| !is_cut), &body);
                 match &rejection {
                     Some(Rejection::Whole(_)) => bytes.clear(),
                     Some(Rejection::Part(_, rest)) => bytes = self.encode(api, head, rest)?,
@@ -288,13 +283,11 @@ impl ClientConnection {
             }
             if needs_response {
                 let unsupported = name_if_unsupported(&bytes);
-                queue
-                    .send(QueuedRequest {
-                        pending,
-                        unsupported,
-                    })
-                    .await
-                    .map_err(|_| reset())?;
+                let queued = QueuedRequest {
+                    pending,
+                    unsupported,
+                };
+                queue.send(queued).await.map_err(|_| reset())?;
             }
             node.write_all(&bytes).await?;
             node.flush().await?;
@@ -410,6 +403,7 @@ impl ClientConnection {
         } = pending;
         let decode = || {
             frame::decode_response(api, head.api_version, bytes.slice(LENGTH..))
+                .inspect(|(_, response)| observed.note_denials(response))
                 .map_err(io::Error::other)
         };
         let mut changed = rejection.is_some();

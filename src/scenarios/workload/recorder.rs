@@ -37,6 +37,8 @@ struct RecorderState {
     recording: Option<Recording<HistorySink>>,
     failure: Option<RecordingError>,
     step: String,
+    /// The beginnings of the steps that the progress display has not taken yet.
+    new_steps: Vec<ProgressSnapshot>,
     /// What the current delays of the machine add to the timeouts of clients.
     slowdown: Duration,
     /// What a slower engine, or the distance to the cluster, adds to them.
@@ -67,6 +69,7 @@ impl Recorder {
             recording: Some(Recording::new(sink, header)?),
             failure: None,
             step: String::from("starting"),
+            new_steps: Vec::new(),
             slowdown: Duration::ZERO,
             extra_timeout: Duration::ZERO,
             producer_ids: HashSet::new(),
@@ -250,6 +253,13 @@ impl Recorder {
     /// Sets the current step for the progress display.
     pub(crate) fn set_step(&self, step: impl Into<String>) {
         self.state().step = step.into();
+        let beginning = self.progress_snapshot();
+        self.state().new_steps.push(beginning);
+    }
+
+    /// The progress at the beginning of each step since the last call, so that a log misses no short step.
+    pub fn take_new_steps(&self) -> Vec<ProgressSnapshot> {
+        std::mem::take(&mut self.state().new_steps)
     }
 
     /// The current step, the elapsed time and the number of acked records, for the progress display.

@@ -49,11 +49,11 @@ impl ProgressLine {
     }
 
     /// Redraws the progress line with the scenario's current step, elapsed time and ack rate. If live updates are off,
-    /// as when the output is not a terminal, prints the step as plain text instead.
-    pub(super) fn show(&mut self, snapshot: &ProgressSnapshot) {
+    /// as when the output is not a terminal, prints each of the `new_steps` as plain text instead.
+    pub(super) fn show(&mut self, snapshot: &ProgressSnapshot, new_steps: &[ProgressSnapshot]) {
         self.count(snapshot);
         let Some(live) = &self.live else {
-            return self.say_step(snapshot);
+            return new_steps.iter().for_each(|step| self.say_step(step));
         };
         let elapsed = snapshot.elapsed.as_secs_f64();
         live.set_message(format!(

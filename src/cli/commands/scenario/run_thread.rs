@@ -77,14 +77,19 @@ impl RunThread {
                 () = signals.next() => self.interrupt(),
                 () = ProgressLine::tick() => on_tick()?,
             }
-            if let Some(recorder) = &*self.recorder.borrow() {
-                bar.show(&recorder.progress_snapshot());
-            }
+            self.show_progress(bar);
         };
+        self.show_progress(bar);
         let ran =
             ended.map_err(|_| Failure::new(Exit::Bug, "BUG", format!("{title} panicked")))??;
         bar.print_above(&result_line(title, &ran.report));
         Ok(ran)
+    }
+
+    fn show_progress(&self, bar: &mut ProgressLine) {
+        if let Some(recorder) = &*self.recorder.borrow() {
+            bar.show(&recorder.progress_snapshot(), &recorder.take_new_steps());
+        }
     }
 }
 

@@ -69,6 +69,11 @@ fn the_exit_code_of_the_run_command_reports_the_verdict_or_a_child_process_failu
     assert!(junit().contains("<failure"));
     assert_eq!(code(&complete), 0);
     assert!(!junit().contains("<failure"));
+
+    // The results of the user's own test runner stay.
+    std::fs::write(user.path("tmp/report/junit.xml"), "from pytest").unwrap();
+    assert_eq!(code(&complete), 0);
+    assert_eq!(junit(), "from pytest");
 }
 
 #[test]

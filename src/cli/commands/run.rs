@@ -291,7 +291,7 @@ async fn judge(
     let default = || {
         let directory = verdict::default_directory();
         // The report of an earlier run would contradict this verdict.
-        (report.conclusion() == Conclusion::Fail || verdict::has_report(directory))
+        (report.conclusion() == Conclusion::Fail || verdict::has_report_of_run(directory))
             .then_some(directory)
     };
     let mut outcome = verdict::outcome(

@@ -360,8 +360,16 @@ pub(crate) fn default_directory() -> &'static Path {
     }
 }
 
-/// Whether `directory` has the report of an earlier verdict.
-pub(crate) fn has_report(directory: &Path) -> bool {
+/// Whether `directory` has the report of an earlier `run` or `verdict`, as opposed to that of a crash test.
+pub(crate) fn has_report_of_run(directory: &Path) -> bool {
+    let recording = || Recording::decode(&std::fs::read(directory.join(RECORDING)).ok()?);
+    has_report(directory) && recording().is_some_and(|recording| recording.crash_test.is_none())
+}
+
+/// Whether `directory` has the report of an earlier verdict, and no other program has replaced its JUnit file.
+fn has_report(directory: &Path) -> bool {
     let page = std::fs::read_to_string(directory.join(PAGE));
+    let junit = std::fs::read_to_string(directory.join(JUNIT)).ok();
     page.is_ok_and(|html| html.contains("chronik-dev verdict</title>"))
+        && junit.is_none_or(|xml| xml.contains(r#"name="chronik-dev verdict""#))
 }

@@ -66,7 +66,7 @@ impl Finding {
         let others = examples.len().saturating_sub(EXAMPLES);
         self.details.extend(examples.take(EXAMPLES));
         if others > 0 {
-            self.details.push(format!("and {others} more"));
+            self.details.push(format!("and {others} more like these"));
         }
         self
     }

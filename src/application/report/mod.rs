@@ -96,7 +96,7 @@ impl RuleSummary {
 
     fn facts(&self) -> Vec<(&'static str, String)> {
         let keys = format_count(self.keys, "key");
-        let records = format_count(self.records, "record");
+        let records = format_count(self.records, "input record");
         Vec::from_iter(
             self.holds
                 .then(|| ("✓ holds", format!("for {keys} in {records}"))),
@@ -147,7 +147,11 @@ impl ClientSummary {
         }
         if let Some((ms, fault)) = self.outage_ms.zip(self.outage_fault) {
             let fault = &traffic.faults[fault];
-            let cluster = fault.election.map(|election| {
+            // A client that had nothing to send at first has waited for only a part of the election.
+            let election = fault
+                .election
+                .filter(|election| chronik_model::millis(*election) <= ms);
+            let cluster = election.map(|election| {
                 format!(
                     " (the election of a new leader took {})",
                     format_seconds(election)

@@ -65,13 +65,13 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
 pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
-        "the round kill-after-write checks this, but --only has left it out; run all rounds when you are done"
+        "add kill-after-write to --only, because that round checks this; the results of the other rounds still count"
     } else {
         "if the service writes there over TCP, name the address of the server with --dependency"
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(
-            "it is not confirmed that the faults hit the connection that writes to {side}"
+            "the test could not confirm that its faults reached the writes to {side}"
         ))
         .detail(remedy)
     });

@@ -379,7 +379,7 @@ fn advice(repair: Repair) -> &'static str {
         }
         Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
         Repair::Outbox => {
-            "the service gave up on these records, or never sent them; it must send each record until Kafka has acknowledged it, \
+            "the service may have given up on these records, or never sent them; it must send each record until Kafka has acknowledged it, \
              so check its timeouts and the result of each send; to survive a crash too, it must keep unsent records in an outbox table"
         }
         Repair::Transactions => {

@@ -94,6 +94,6 @@ fn describe(violation: &Violation, run: &RunReport) -> String {
     };
     match violation.expectation {
         Some(_) => format!("{when}expected that {}", violation.what),
-        None => format!("{}: {}", violation.invariant, violation.what),
+        None => format!("violates '{}': {}", violation.invariant, violation.what),
     }
 }

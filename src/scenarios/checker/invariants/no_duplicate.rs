@@ -56,7 +56,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     }
     if allowed > 0 {
         findings.add_note(format!(
-            "{allowed} values without idempotence have two offsets, which a retry may cause"
+            "not counted: {allowed} values that a producer without idempotence has written twice by a retry"
         ));
     }
 }
@@ -241,7 +241,7 @@ mod tests {
         let report = check_history(&history.finish());
         let verdict = report.invariant(Invariant::NoDuplicate);
         assert_eq!(verdict.result, InvariantResult::Passed);
-        assert!(verdict.remarks[0].starts_with("1 values without idempotence"));
+        assert!(verdict.remarks[0].starts_with("not counted: 1 values"));
         assert_eq!(report.counts.duplicated, Some(0));
         assert_eq!(report.counts.duplicates_allowed, Some(1));
     }

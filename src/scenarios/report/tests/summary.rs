@@ -198,7 +198,10 @@ fn a_failed_run_begins_with_its_loss_and_names_the_ending_that_the_machine_expla
         .flat_map(|line| line.0)
         .map(|span| span.text)
         .collect();
-    assert!(text.contains("Sample (acked is durable: "), "{text}");
+    assert!(
+        text.contains("Sample (violates 'acked is durable': "),
+        "{text}"
+    );
     assert!(
         text.contains("may explain: expected that a leader is elected"),
         "{text}"

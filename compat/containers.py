@@ -29,6 +29,7 @@ from docker import (
     succeeds,
     with_libraries,
 )
+from other_machines import other_machines
 from production import until, with_serializers
 from registries import HERE, INSTALLED, PROGRAMS, conda, maven, need, run
 
@@ -384,6 +385,7 @@ def library(binary, commands, selection):
 
 def cases(binary):
     binary = os.path.abspath(shutil.which(binary) or binary)
+    yield "other_machines", partial(other_machines, binary)
     for case in import_without_compose, readme, two_projects, serializers, connect, docker_run, shell_without_exec:
         yield case.__name__, partial(case, binary)
     for case in plaintext_inside_sasl_outside, docker_run_with_sasl, stopped_forwarder, other_checkout:

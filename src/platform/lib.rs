@@ -25,8 +25,8 @@ use std::path::Path;
 pub use process::{ProcessInfo, ThreadTimes, open_files};
 pub use system::{
     HAS_CONTAINER_BRIDGE, HAS_LOOPBACK_RANGE, HAS_PARENT_DEATH_SIGNAL, HOLDS_PORTS,
-    MAX_SOCKET_PATH, Pipe, die_with_parent, ignores_hangup, listening_pid, lower_priority,
-    open_direct, process_tree, sync_together, thread_times, throttled_time,
+    MAX_SOCKET_PATH, Pipe, container_bridges, die_with_parent, ignores_hangup, listening_pid,
+    lower_priority, open_direct, process_tree, sync_together, thread_times, throttled_time,
 };
 
 /// glibc's allocator keeps the memory of deleted partitions.

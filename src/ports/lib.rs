@@ -24,6 +24,7 @@ mod lease;
 mod limit_reports;
 mod locks;
 mod loopback;
+mod peers;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use chronik_platform::HOLDS_PORTS;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::peers::is_served;
 use crate::report_limit;
 
 /// Maximum number of connections that wait in the kernel until the node accepts them.
@@ -189,17 +190,26 @@ fn socket(family: Family) -> io::Result<Socket> {
 
 /// Accepts the next connection on any of `listeners`, and returns it with the peer's address. After an error, such as a
 /// lack of file descriptors, pauses and retries. It is safe to cancel this call and repeat it, which skips the pause.
+///
+/// Resets the connections of other machines, unless the listener is bound to 0.0.0.0. So every listener for containers must
+/// accept its connections with this function.
 pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
     loop {
         let accepted = std::future::poll_fn(|cx| {
             listeners
                 .iter()
-                .map(|listener| listener.poll_accept(cx))
+                .map(|listener| {
+                    listener
+                        .poll_accept(cx)
+                        .map_ok(|connection| (listener, connection))
+                })
                 .find(Poll::is_ready)
                 .unwrap_or(Poll::Pending)
         });
         match accepted.await {
-            Ok(accepted) => return accepted,
+            Ok((listener, (stream, peer))) if is_served(listener, peer) => return (stream, peer),
+            // This fails only if the connection has ended already.
+            Ok((_, (refused, _))) => drop(refused.set_zero_linger()),
             Err(error) => {
                 if error.raw_os_error() == Some(nix::libc::EMFILE) {
                     report_limit(Limit::OpenFiles(chronik_platform::open_file_limit()));

@@ -1,5 +1,6 @@
 //! The code for Linux.
 
+mod bridges;
 mod listener;
 mod scheduler;
 mod splice;
@@ -9,6 +10,7 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+pub use bridges::container_bridges;
 pub use listener::listening_pid;
 use nix::sys::signal::Signal;
 use nix::sys::statfs::fstatfs;

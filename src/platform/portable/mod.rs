@@ -19,6 +19,11 @@ pub const HAS_LOOPBACK_RANGE: bool = false;
 pub const HAS_CONTAINER_BRIDGE: bool = false;
 pub const MAX_SOCKET_PATH: usize = 103;
 
+/// There are none, because containers connect through the loopback address. Never fails.
+pub fn container_bridges() -> io::Result<Vec<String>> {
+    Ok(Vec::new())
+}
+
 /// Does nothing on this platform, and never fails. The Linux version makes the kernel kill this process when its parent
 /// exits.
 pub fn die_with_parent() -> io::Result<()> {

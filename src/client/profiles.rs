@@ -33,6 +33,8 @@ pub struct BrokerProfile {
     pub(crate) token: Option<Secret>,
     /// The principal whose ACLs apply. `None` for the built-in super user.
     pub(crate) acts_as: Option<Principal>,
+    /// The first bytes of each connection, before TLS. See [`Self::for_setup`].
+    pub(crate) setup_secret: Option<Secret>,
     pub broker_ids: BrokerIds,
     /// The host that the brokers advertise. It stands for 127.0.0.1, even if this machine cannot resolve it.
     pub(crate) loopback_host: Option<String>,
@@ -44,6 +46,18 @@ impl BrokerProfile {
         Self {
             max_versions: spec.engine.max_versions(),
             ..Self::of_node(&spec.security, &spec.node_settings())
+        }
+    }
+
+    /// Like [`Self::of`], for connections that our nodes serve while other clients wait for the setup of the project. Use
+    /// it only for the nodes' own ports, because a relay does not understand such a connection.
+    pub fn for_setup(spec: &ClusterSpec) -> Self {
+        Self {
+            setup_secret: spec
+                .engine
+                .is_built_in()
+                .then(|| Secret(spec.secret.clone())),
+            ..Self::of(spec)
         }
     }
 
@@ -67,6 +81,7 @@ impl BrokerProfile {
             transport: Transport::Plain,
             token: None,
             acts_as: None,
+            setup_secret: None,
             broker_ids: BrokerIds::default(),
             loopback_host: None,
         }

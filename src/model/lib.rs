@@ -28,6 +28,7 @@ pub mod rule;
 mod seal;
 pub mod security;
 mod settings;
+pub mod setup;
 mod spelling;
 mod status;
 pub mod template;

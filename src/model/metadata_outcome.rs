@@ -32,6 +32,10 @@ pub enum MetadataOutcome {
         /// command.
         first: i64,
     },
+    /// A marker of a project's setup was applied.
+    Setup {
+        is_complete: bool,
+    },
     /// The entry could not be decoded, which is a bug. Every node skips it.
     Unreadable,
 }

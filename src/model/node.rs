@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use super::security::Security;
+use super::setup::SetupId;
 use super::{ClusterId, NodeId, NodePorts, Settings};
 
 /// Another node of the same cluster, and how this node reaches it.
@@ -26,7 +27,7 @@ pub struct NodeSpec {
     pub cluster_name: String,
     /// The node rejects the data directory of another cluster.
     pub cluster_id: ClusterId,
-    /// The secret with which nodes authenticate to each other.
+    /// The secret with which nodes authenticate to each other, and with which the setup of a project authenticates to them.
     pub secret: String,
     pub node: NodeId,
     /// The process that must be this node's parent. A node with another parent exits at once.
@@ -44,6 +45,8 @@ pub struct NodeSpec {
     pub settings: Settings,
     #[serde(default, skip_serializing_if = "Security::is_off")]
     pub security: Security,
+    /// Clients wait until the metadata log shows that this setup is complete. `None` if the cluster has no project.
+    pub awaited_setup: Option<SetupId>,
 }
 
 impl NodeSpec {

@@ -39,6 +39,8 @@ pub enum NodeReport {
         /// Whether the node may lack entries that it cannot get from any other node.
         lost_entries: bool,
     },
+    /// The node would be ready, but its metadata lacks the end of [`NodeSpec::awaited_setup`](crate::NodeSpec::awaited_setup).
+    AwaitingSetup,
     Notice {
         text: String,
     },

@@ -217,6 +217,7 @@ mod tests {
             cluster_name: "test".to_owned(),
             cluster_id,
             secret: String::new(),
+            awaited_setup: None,
             security: chronik_model::security::Security::default(),
             node: NodeId(node),
             parent_pid: None,

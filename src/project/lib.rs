@@ -22,6 +22,7 @@ use chronik_model::{Settings, defaults};
 use chronik_ports::RegistryPort;
 use chronik_registry::schema::{Compatibility, SchemaSource};
 use chronik_supervisor::{ClusterName, Features, UserDirs, find};
+use serde::{Deserialize, Serialize};
 
 use self::file::ProjectFile;
 pub use self::file::containers::{ContainerInterface, ProjectContainers};
@@ -31,7 +32,7 @@ pub use self::import::{
 };
 pub use self::mistake::{Mistake, MistakeKind, json_error_message};
 use self::seed::Seed;
-pub use self::setup::{ProjectSetup, SetupError, SetupWarning};
+pub use self::setup::{DeclaredState, ProjectSetup, SetupError, SetupWarning};
 
 /// A new project file, with its keys as comments.
 pub const TEMPLATE: &str = include_str!("template.toml");
@@ -86,7 +87,7 @@ pub struct Project {
     pub timeout: Option<Duration>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ProjectSchema {
     pub subject: String,
     /// The versions of its references are not known yet.

@@ -1,7 +1,8 @@
 //! The records that a topic starts with.
 
-use std::borrow::Cow;
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use chronik_client::admin::ClusterAdmin;
 use chronik_client::json_record::InputRecord;
@@ -12,18 +13,21 @@ use chronik_protocol::records::{BatchBuilder, HEADER_LEN};
 use chronik_registry::client::Encoder;
 use chronik_supervisor::SeedState;
 use futures::future::try_join_all;
+use serde::{Deserialize, Serialize};
 
 use crate::{Mistake, mistake};
 
 /// Large enough that most partitions need one sync, and below the fetch size of clients.
 const BATCH_BYTES: usize = 512 << 10;
 
-#[derive(Debug, Clone)]
+/// A checked seed file. It keeps the text, which needs far less memory than the records.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Seed {
     path: PathBuf,
-    records: Vec<InputRecord>,
-    /// The line of each record, from 1.
-    line_numbers: Vec<usize>,
+    text: Arc<str>,
+    /// Whether the keys choose the partitions of copied records. The copy of a topic with other partitions must put each
+    /// key where later records of that key will go.
+    repartitions_copies: bool,
     batch_bytes: usize,
     /// CRC-32C of the file.
     pub checksum: u32,
@@ -31,9 +35,15 @@ pub struct Seed {
     pub has_expired_records: bool,
 }
 
+/// The records of a seed, with keys and values in the format of their schemas.
+pub(crate) struct SeedRecords {
+    records: Vec<InputRecord>,
+    batch_bytes: usize,
+}
+
 /// What a topic may already have of its seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SeedAttempt {
+pub(crate) enum SeedAttempt {
     First,
     /// An earlier attempt may have written some of the records.
     Resumed,
@@ -49,67 +59,82 @@ impl Seed {
         partitions: u32,
         configs: TopicConfigs<'_>,
     ) -> Result<Self, Mistake> {
-        let lines = content
-            .strip_prefix("\u{feff}".as_bytes())
-            .unwrap_or(content)
-            .split(|byte| *byte == b'\n');
-        let mut records = Vec::new();
         let rejection = rejection(partitions, configs);
-        let mut line_numbers = Vec::new();
-        for (number, line) in (1..)
-            .zip(lines)
-            .filter(|(_, line)| !line.trim_ascii().is_empty())
-        {
-            let failure = |what| Mistake::new(path, number, &String::from_utf8_lossy(line), what);
-            let record = InputRecord::from_json(line)
-                .map_err(|error| failure(mistake::json_error_message(&error)))?;
+        let mut last_partition = None;
+        let mut oldest = i64::MAX;
+        for line in lines(path, content) {
+            let record = line.parse()?;
             if let Some(why) = rejection(&record) {
-                return Err(failure(why));
+                return Err(line.mistake(why));
             }
-            records.push(record);
-            line_numbers.push(number);
+            last_partition = last_partition.max(record.partition);
+            oldest = oldest.min(record.timestamp.unwrap_or(i64::MAX));
         }
-        // The copy of a topic with other partitions must put each key where later records of that key will go.
-        if records.iter().filter_map(|record| record.partition).max() != Some(partitions - 1) {
-            for record in records
-                .iter_mut()
-                .filter(|record| record.is_copy && record.key.is_some())
-            {
-                record.partition = None;
-            }
-        }
-        let oldest = records.iter().filter_map(|record| record.timestamp).min();
+        let age_ms = now_ms().saturating_sub(oldest);
         Ok(Self {
             path: path.to_owned(),
-            records,
-            line_numbers,
+            text: String::from_utf8_lossy(content).into(),
+            repartitions_copies: last_partition != Some(partitions - 1),
             batch_bytes: BATCH_BYTES.min(configs.max_message_bytes()),
             checksum: crc32c::crc32c(content),
             has_expired_records: configs.has_delete_policy()
                 && !configs.is_log_append_time()
-                && oldest.is_some_and(|ms| (0..now_ms() - ms).contains(&configs.retention_ms())),
+                && (0..age_ms).contains(&configs.retention_ms()),
         })
     }
 
-    /// The seed with its keys and values in the format of their schemas. Fails at the first record that does not fit.
-    pub fn encoded(&self, encoder: &Encoder) -> Result<Cow<'_, Self>, Mistake> {
-        if encoder.key.is_none() && encoder.value.is_none() {
-            return Ok(Cow::Borrowed(self));
-        }
-        let mut seed = self.clone();
-        for (record, number) in seed.records.iter_mut().zip(&self.line_numbers) {
-            *record = encoder.encode(record.clone()).map_err(|error| {
-                Mistake::new(
-                    &self.path,
-                    *number,
-                    &String::from_utf8_lossy(record.value.as_deref().unwrap_or_default()),
-                    error,
-                )
-            })?;
-        }
-        Ok(Cow::Owned(seed))
+    /// Fails at the first record that does not fit its schema.
+    pub(crate) fn records(&self, encoder: &Encoder) -> Result<SeedRecords, Mistake> {
+        let records = lines(&self.path, self.text.as_bytes()).map(|line| {
+            let mut record = line.parse()?;
+            if self.repartitions_copies && record.is_copy && record.key.is_some() {
+                record.partition = None;
+            }
+            encoder.encode(record).map_err(|error| line.mistake(error))
+        });
+        Ok(SeedRecords {
+            records: records.collect::<Result<_, _>>()?,
+            batch_bytes: self.batch_bytes,
+        })
+    }
+}
+
+/// A line of a seed file that is not blank.
+struct SeedLine<'a> {
+    path: &'a Path,
+    /// Counts from 1.
+    number: usize,
+    text: &'a [u8],
+}
+
+impl SeedLine<'_> {
+    fn parse(&self) -> Result<InputRecord, Mistake> {
+        InputRecord::from_json(self.text)
+            .map_err(|error| self.mistake(mistake::json_error_message(&error)))
     }
 
+    fn mistake(&self, message: impl Display) -> Mistake {
+        Mistake::new(
+            self.path,
+            self.number,
+            &String::from_utf8_lossy(self.text),
+            message,
+        )
+    }
+}
+
+fn lines<'a>(path: &'a Path, content: &'a [u8]) -> impl Iterator<Item = SeedLine<'a>> {
+    let lines = content
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(content)
+        .split(|byte| *byte == b'\n');
+    (1..)
+        .zip(lines)
+        .filter(|(_, text)| !text.trim_ascii().is_empty())
+        .map(|(number, text)| SeedLine { path, number, text })
+}
+
+impl SeedRecords {
     /// Produces the records of this seed file to `topic`. With `SeedAttempt::Resumed`, skips the records that an
     /// interrupted earlier attempt has written. Fails if a leader rejects a batch or does not respond.
     ///
@@ -117,7 +142,7 @@ impl Seed {
     /// (KIP-98).
     ///
     /// Returns `false` if an interrupted seed cannot be continued, because the broker no longer knows where it ended.
-    pub async fn write(
+    pub(crate) async fn write(
         &self,
         admin: &ClusterAdmin,
         topic: &str,

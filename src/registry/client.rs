@@ -17,6 +17,8 @@ use serde_json::{Value, json};
 
 use crate::schema::{Bundle, Compatibility, Schema, SchemaError, SchemaSource, split_id};
 
+use crate::server::SETUP_PATH_PREFIX;
+
 /// Longer than the registry waits for its topic.
 const CALL_TIMEOUT: Duration = Duration::from_secs(40);
 /// Binary keys can look like ever new schema ids.
@@ -42,7 +44,10 @@ struct SchemaIdResponse {
 }
 
 #[derive(Debug, Clone)]
-pub struct RegistryClient(HttpServer);
+pub struct RegistryClient {
+    server: HttpServer,
+    path_prefix: &'static str,
+}
 
 /// A subject as one segment of a URL's path.
 pub fn escaped(subject: &str) -> impl std::fmt::Display {
@@ -54,13 +59,25 @@ impl RegistryClient {
     /// `None` if the cluster with these nodes has no registry.
     pub fn of(nodes: &[NodePorts], security: &Security) -> Option<Self> {
         let port = nodes.first()?.registry?;
-        Some(Self(HttpServer::of_cluster(port, security)))
+        Some(Self {
+            server: HttpServer::of_cluster(port, security),
+            path_prefix: "",
+        })
+    }
+
+    /// The same client, for requests that the registry serves while other clients wait for the setup of the project.
+    #[must_use]
+    pub fn for_setup(self) -> Self {
+        Self {
+            path_prefix: SETUP_PATH_PREFIX,
+            ..self
+        }
     }
 
     async fn call<T: DeserializeOwned>(&self, method: &str, path: &str, body: Value) -> Result<T> {
         let (status, body) = http::send(
-            self.0.clone(),
-            (method, path),
+            self.server.clone(),
+            (method, &format!("{}{path}", self.path_prefix)),
             body.to_string().into(),
             CALL_TIMEOUT,
         )
@@ -81,6 +98,11 @@ impl RegistryClient {
             Err(RegistryCallError::Refused { status: 404, .. }) => Ok(None),
             result => result,
         }
+    }
+
+    /// Makes the registry create or read its topic, so that the first client need not wait for that.
+    pub async fn open_store(&self) -> Result<()> {
+        self.get::<IgnoredAny>("/").await.map(drop)
     }
 
     /// Returns the id of the schema, which is new unless the registry knows the schema.

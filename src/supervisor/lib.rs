@@ -30,14 +30,15 @@ mod state_dir;
 mod tests;
 pub mod wait;
 
-pub use actor::SupervisorExit;
+pub use actor::{ApplyProject, SupervisorExit};
 pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
     ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
     DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope,
     InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats,
-    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ReachedLimit, RecentRefusal,
-    RequestFilter, Selector, ServiceFault, StartPhase, escape, is_error, last_line, traffic,
+    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ProjectDocument, ReachedLimit,
+    RecentRefusal, RequestFilter, Selector, ServiceFault, SetupStatus, StartPhase, escape,
+    is_error, last_line, traffic,
 };
 pub use control::election::leader_for;
 pub use engine::installation;

@@ -14,11 +14,11 @@ use std::time::Duration;
 use chronik_model::ClusterSpec;
 use chronik_ports::http::{self, Access, Router};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::actor::{Event, Supervisor, SupervisorExit};
+use super::actor::{ApplyProject, Event, Supervisor, SupervisorExit};
 use super::api::{ClusterEvent, LaunchRequest};
 use super::control::server::ControlSocket;
 use super::process::spawn::{Spawner, assert_main_thread};
@@ -42,6 +42,8 @@ pub struct SupervisorSetup {
     pub spawner: Spawner,
     /// Builds the routes of the page's port. Search and the page are Kafka clients, which this crate does not know.
     pub page_routes: fn(&ClusterSpec) -> Router,
+    /// The setup of a project is a Kafka client too.
+    pub apply_project: ApplyProject,
 }
 
 fn system(doing: &'static str) -> impl FnOnce(io::Error) -> StartError {
@@ -112,19 +114,20 @@ pub(crate) async fn run(
         .transpose()
         .map_err(system("start the relays"))?;
     let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
-    let mut helpers = start_http_servers(&setup, &prepared.spec)?;
-    if !prepared.spec.ephemeral {
-        let dir = prepared.claimed.dir();
-        let logs = prepared.spec.node_ids().map(|node| dir.node_log(node));
-        helpers.spawn(rotate_logs(logs.collect()));
-    }
+    let spec = prepared.spec.clone();
+    let dir = prepared.claimed.dir().clone();
     let supervisor = Supervisor::new(
         prepared,
         (relays, clients),
-        setup.spawner,
+        (setup.spawner.clone(), setup.apply_project),
         (request, began),
         cluster_events.clone(),
     );
+    let mut helpers = start_http_servers(&setup, &spec, supervisor.watch_registry_gate())?;
+    if !spec.ephemeral {
+        let logs = spec.node_ids().map(|node| dir.node_log(node));
+        helpers.spawn(rotate_logs(logs.collect()));
+    }
     let context = supervisor.context();
     helpers.spawn(forward(termination_signals, context.events.clone()));
     helpers.spawn(send_after(
@@ -155,10 +158,11 @@ pub(crate) async fn run(
 fn start_http_servers(
     setup: &SupervisorSetup,
     spec: &ClusterSpec,
+    registry_gate: watch::Receiver<bool>,
 ) -> Result<JoinSet<()>, StartError> {
     let spawner = setup.spawner.clone();
     let trial = Box::new(move |bundle: &[u8]| spawner.try_schema(bundle));
-    let registry = chronik_registry::server::start(spec, trial)
+    let registry = chronik_registry::server::start(spec, trial, registry_gate)
         .map_err(system("start the Schema Registry"))?;
     let mut servers = JoinSet::from_iter(registry);
     let mut listeners = chronik_ports::bind_loopback(spec.ports.page)?;

@@ -93,6 +93,7 @@ impl Stage {
             user_dirs: self.user_dirs(),
             spawner: Spawner::for_program(self.program(script)),
             page_routes: |_| chronik_ports::http::Router::new(),
+            apply_project: |_, _| unreachable!("these clusters have no project"),
         };
         let ended = run(setup, &request, cluster_events, pending()).await;
         let mut events = Vec::new();

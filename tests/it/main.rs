@@ -61,6 +61,7 @@ mod search_errors;
 mod search_model;
 mod services;
 mod settings;
+mod setup;
 mod stale_metadata;
 mod stall;
 mod support;

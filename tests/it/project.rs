@@ -7,6 +7,7 @@ use chronik_client::transactions::init_request;
 use kafka_protocol::messages::{AddOffsetsToTxnRequest, ListTransactionsRequest, TransactionalId};
 use nix::sys::signal::Signal;
 
+use crate::setup::records_on_any_node;
 use crate::support::cluster::{SOON, broker_at};
 use crate::support::user::{Foreground, User, base};
 use crate::support::wait::until;
@@ -75,10 +76,10 @@ async fn begin_seed(arguments: &[&str]) -> (User, Foreground) {
     up.current_dir(user.path(""));
     let up = Foreground::spawn(up);
     until("the seed has begun", async || {
-        let topic = user.json(&["topic", "describe", "orders"]).1;
-        (topic["data"]["partitions"][0]["log_end"].as_i64() > Some(10))
+        let records = records_on_any_node(&user).await;
+        (records > 10)
             .then_some(())
-            .ok_or(topic.to_string())
+            .ok_or(format!("{records} records"))
     })
     .await;
     (user, up)
@@ -106,7 +107,7 @@ async fn an_interrupted_seed_does_not_write_deleted_records_again() {
 async fn a_cluster_that_is_stopped_during_its_seed_stays_stopped() {
     let (user, mut up) = begin_seed(&["up", "-d"]).await;
     user.script("chronik-dev down");
-    assert_eq!(up.child.wait().unwrap().code(), Some(6));
+    assert_eq!(up.child.wait().unwrap().code(), Some(130));
     user.expect("chronik-dev ls", 0, "stopped");
 }
 

@@ -54,10 +54,14 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     }
     let mut warnings = block_on(async {
         let handle = cluster.connect().await?;
-        project::set_up(&project, &cluster, async |setup| {
+        let document = project.document()?;
+        project::set_up(&project.declared_state(), &cluster, async |setup| {
             handle.heal(HealScope::All).await?;
             let warnings = setup.reset().await?;
             handle.clear_traffic().await?;
+            if let Some(document) = document {
+                handle.remember_project(document).await?;
+            }
             Ok(warnings)
         })
         .await

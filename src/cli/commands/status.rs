@@ -28,8 +28,8 @@ const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
     after_help = "Example:\n  chronik-dev status -w",
     after_long_help = "\
 Exit codes:
-  0  the cluster answered; with --exit-code: all nodes are ready
-  3  with --exit-code: a node is not ready, or a port for containers does not answer
+  0  the cluster answered; with --exit-code: all nodes are ready, and chronik.toml is applied
+  3  with --exit-code: a node is not ready, chronik.toml is not applied yet, or a port for containers does not answer
   4  with --exit-code: a node exited unexpectedly
   6  no such cluster, or not running
   8  the cluster directory is locked and its supervisor does not answer
@@ -43,7 +43,7 @@ pub(crate) struct Args {
     /// Show changes until Ctrl-C
     #[arg(short, long, conflicts_with = "json")]
     watch: bool,
-    /// Exit with an error unless all nodes are ready
+    /// Exit with an error unless all nodes are ready and chronik.toml is applied
     #[arg(long)]
     exit_code: bool,
 }
@@ -77,7 +77,7 @@ fn exit(status: &ClusterStatus) -> Exit {
     if status.nodes.iter().any(|node| node.died) {
         return Exit::NodeDied;
     }
-    if status.ready_nodes() < status.nodes.len() {
+    if status.ready_nodes() < status.nodes.len() || !status.is_set_up() {
         return Exit::NotReady;
     }
     Exit::Ok

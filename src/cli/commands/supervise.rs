@@ -12,7 +12,7 @@ use chronik_supervisor::{
 };
 
 use crate::cli::context::cluster::user_dirs;
-use crate::cli::context::open_files;
+use crate::cli::context::{open_files, project};
 use crate::cli::output::advice::with_advice;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -48,6 +48,7 @@ pub(crate) fn setup() -> Result<SupervisorSetup, Failure> {
         user_dirs: user_dirs(),
         spawner,
         page_routes,
+        apply_project: |cluster, document| Box::pin(project::apply(cluster, document)),
     })
 }
 

@@ -317,6 +317,7 @@ impl From<ControlError> for Failure {
             ControlErrorCode::NodeDied => Exit::NodeDied,
             ControlErrorCode::PortTaken
             | ControlErrorCode::Precondition
+            | ControlErrorCode::SetupFailed
             | ControlErrorCode::AlreadyRunning => Exit::Precondition,
             ControlErrorCode::NoCluster | ControlErrorCode::NotRunning => Exit::NoCluster,
             ControlErrorCode::Locked => Exit::Locked,

@@ -1,6 +1,7 @@
 //! The options that describe a cluster. `up`, `run` and `scenario` share them and their variables.
 
 use std::num::NonZeroU16;
+use std::path::PathBuf;
 
 use chronik_model::security::Mechanism;
 use chronik_model::{Capability, ClusterSpec, Engine, Settings, defaults};
@@ -117,13 +118,14 @@ impl ClusterOptions {
     /// Loads the project file (`chronik.toml`), or returns an empty project if there is none. Fails if the file is
     /// unreadable or invalid. `--port-base` replaces all ports of the file.
     pub(crate) fn load_project(&self) -> Result<Project, Failure> {
+        self.load_project_from(environment::project_file())
+    }
+
+    /// Like [`Self::load_project`], for the file at `path`.
+    pub(crate) fn load_project_from(&self, path: Option<PathBuf>) -> Result<Project, Failure> {
         // Invalid settings are reported later, when the engine is known.
         let overrides = self.settings(&Engine::Own, None).unwrap_or_default();
-        let mut project = Project::load(
-            environment::project_file(),
-            self.engine.engine.as_deref(),
-            &overrides,
-        )?;
+        let mut project = Project::load(path, self.engine.engine.as_deref(), &overrides)?;
         if self.port_base.is_some() {
             project.drop_fixed_ports();
         }

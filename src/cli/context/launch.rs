@@ -1,20 +1,20 @@
 //! Launches a supervisor in its own process, and waits until its cluster is ready.
 
-use std::time::Instant;
-
 use chronik_project::Project;
 use chronik_registry::client::RegistryClient;
 use chronik_supervisor::{
-    ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, Spawner,
-    SupervisorProcess, launch, remove_abandoned,
+    ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, LaunchRequest, SetupStatus,
+    Spawner, SupervisorProcess, launch, remove_abandoned,
 };
 
 use super::cluster::{Cluster, user_dirs};
-use super::project;
 use crate::cli::output::outcome::{Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
+
+const SETUP_IS_PENDING: &str = "chronik.toml is applied as soon as a majority of the nodes runs; \
+    `status --exit-code` succeeds only after that";
 
 /// Launches a supervisor in its own process. Fails if its log cannot be opened, or the spawn fails.
 pub(crate) async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {
@@ -57,19 +57,23 @@ pub(crate) async fn wait_ready(
     }
 }
 
-/// Starts a cluster, waits until it is ready, and sets up the topics of the project file (`chronik.toml`). If any of
+/// Starts a cluster, and waits until it is ready and has what the project file (`chronik.toml`) declares. If any of
 /// this fails, stops the cluster and returns the error.
 pub(crate) async fn start_with_project(
     printer: &Printer,
     request: &LaunchRequest,
     project: &Project,
 ) -> Result<(SupervisorProcess, ReadyCluster), Failure> {
-    let (launched, status) = wait_ready(printer, start(request).await?).await?;
-    let set_up = tokio::select! {
-        set_up = ReadyCluster::set_up(status, project) => set_up,
+    let request = LaunchRequest {
+        project: project.document()?,
+        ..request.clone()
+    };
+    let (launched, status) = wait_ready(printer, start(&request).await?).await?;
+    let ready = tokio::select! {
+        ready = ReadyCluster::new(status) => ready,
         _ = tokio::signal::ctrl_c() => Err(Failure::interrupted()),
     };
-    match set_up {
+    match ready {
         Ok(cluster) => Ok((launched, cluster)),
         Err(failure) => {
             stop(printer, launched).await;
@@ -88,7 +92,7 @@ pub(crate) async fn stop(printer: &Printer, supervisor: SupervisorProcess) {
     }
 }
 
-/// A cluster that has the topics of its project.
+/// A cluster whose start is over.
 #[derive(Debug)]
 pub(crate) struct ReadyCluster {
     pub status: ClusterStatus,
@@ -97,52 +101,17 @@ pub(crate) struct ReadyCluster {
 }
 
 impl ReadyCluster {
-    /// Sets up a started cluster as the project file (`chronik.toml`) describes, for example by creating its topics.
-    /// The time this takes is added to the startup time in `status`.
-    ///
-    /// Skips the setup while the cluster lacks a majority of its nodes. Fails if the brokers reject a change or do not
-    /// respond.
-    pub(crate) async fn set_up(
-        mut status: ClusterStatus,
-        project: &Project,
-    ) -> Result<Self, Failure> {
-        let mut warnings = Vec::new();
-        let name = status.cluster.parse();
-        let cluster = Cluster {
-            name: name.expect("a running cluster has a valid name"),
+    /// Takes the warnings of the project's setup from `status`. A cluster without a project has no setup, so this makes its
+    /// Schema Registry open its topic. Fails if the registry cannot do that.
+    pub(crate) async fn new(status: ClusterStatus) -> Result<Self, Failure> {
+        let warnings = match &status.setup {
+            Some(SetupStatus::Complete { warnings }) => warnings.clone(),
+            Some(_) => vec![SETUP_IS_PENDING.to_owned()],
+            None => {
+                open_registry_store(&status).await?;
+                Vec::new()
+            }
         };
-        let first = [status.nodes[0].ports];
-        if first[0].registry.is_some()
-            && has_majority(&status)
-            && let Some(registry) = RegistryClient::of(&first, &cluster.spec()?.security)
-        {
-            // The first request creates or reads the topic of the schemas.
-            registry.get::<serde_json::Value>("/").await?;
-        }
-        if project.path.is_some() && has_majority(&status) {
-            let began = Instant::now();
-            let applied = project::set_up(project, &cluster, async |setup| setup.apply().await);
-            // With the code NOT_RUNNING, `up` would start a cluster again that the user has stopped meanwhile.
-            warnings = applied.await.map_err(|failure| Failure {
-                code: "SETUP_FAILED",
-                ..failure
-            })?;
-            let took_ms = status
-                .took_ms
-                .map(|ms| ms + began.elapsed().as_secs_f64() * 1e3);
-            // Large seeds take seconds, in which the user may have killed a node.
-            let current =
-                async { Ok::<_, Failure>(cluster.connect().await?.quick_status().await?) };
-            status = ClusterStatus {
-                took_ms,
-                ..current.await.unwrap_or(status)
-            };
-        } else if !project.topics.is_empty() {
-            warnings.push(
-                "the topics of the project file are not set up yet; `up` without --wait does that"
-                    .into(),
-            );
-        }
         Ok(Self { status, warnings })
     }
 
@@ -163,7 +132,23 @@ impl ReadyCluster {
     }
 }
 
-fn has_majority(status: &ClusterStatus) -> bool {
+async fn open_registry_store(status: &ClusterStatus) -> Result<(), Failure> {
+    let first = [status.nodes[0].ports];
+    if first[0].registry.is_none() || !has_majority(status) {
+        return Ok(());
+    }
+    let name = status.cluster.parse();
+    let cluster = Cluster {
+        name: name.expect("a running cluster has a valid name"),
+    };
+    if let Some(registry) = RegistryClient::of(&first, &cluster.spec()?.security) {
+        registry.open_store().await?;
+    }
+    Ok(())
+}
+
+/// Whether a majority of the nodes is ready.
+pub(crate) fn has_majority(status: &ClusterStatus) -> bool {
     status.ready_nodes() * 2 > status.nodes.len()
 }
 
@@ -180,13 +165,14 @@ pub(crate) fn ready_outcome(status: &ClusterStatus) -> Outcome {
 }
 
 /// Formats the `READY cluster=... nodes=...` line, a stable interface for scripts. `nodes` counts the ready nodes.
-/// If no majority is ready, as is possible with `--wait none`, the line begins with STARTED instead.
+/// If no majority is ready or the project is not applied, as is possible with `--wait none`, the line begins with STARTED
+/// instead.
 pub(crate) fn ready_line(status: &ClusterStatus) -> String {
     // Another engine may have a leader that it does not show.
     let no_leader = status.engine.as_ref().map_or("none", |_| "unknown");
     format!(
         "{} cluster={} nodes={} leader={} took={:.2}s bootstrap={}",
-        if has_majority(status) {
+        if has_majority(status) && status.is_set_up() {
             "READY"
         } else {
             "STARTED"

@@ -1,9 +1,11 @@
 //! Finds and applies the project file, and gives its errors and warnings their exit codes and advice.
 
 use chronik_project::{
-    Mistake, MistakeKind, Project, ProjectError, ProjectSetup, SetupError, SetupWarning,
+    DeclaredState, Mistake, MistakeKind, ProjectError, ProjectSetup, SetupError, SetupWarning,
 };
-use chronik_supervisor::{ClusterName, ControlError, ControlErrorCode, DirectoryError, escape};
+use chronik_supervisor::{
+    ClusterName, ControlError, ControlErrorCode, DirectoryError, Problem, ProjectDocument, escape,
+};
 
 use super::cluster::{Cluster, user_dirs};
 use super::full_disk::{FullDisk, find_full_disk};
@@ -26,9 +28,45 @@ pub(crate) fn cluster_name() -> Result<Option<ClusterName>, Failure> {
     }
 }
 
+/// Applies a project for the supervisor of this process, and returns the warnings. See
+/// [`ApplyProject`](chronik_supervisor::ApplyProject).
+pub(crate) async fn apply(
+    name: ClusterName,
+    document: ProjectDocument,
+) -> Result<Vec<String>, ControlError> {
+    let project = DeclaredState::from_document(&document).map_err(|error| {
+        ControlError::from_error(ControlErrorCode::SetupFailed, &error)
+            .with_problem(name.as_str(), Problem::OtherVersion)
+    })?;
+    let cluster = Cluster { name };
+    let applied = set_up(&project, &cluster, async |setup| setup.apply().await).await;
+    applied.map_err(|failure| setup_error(failure, &cluster))
+}
+
+/// The form of a failure that the supervisor can send to the command that waits for the setup.
+fn setup_error(failure: Failure, cluster: &Cluster) -> ControlError {
+    let code = match failure.exit {
+        Exit::Usage => ControlErrorCode::Usage,
+        Exit::Locked => ControlErrorCode::Locked,
+        _ => ControlErrorCode::SetupFailed,
+    };
+    let is_stored = cluster.spec().is_ok_and(|spec| !spec.ephemeral);
+    let without_file = is_stored.then(|| {
+        format!(
+            "to reach the data without applying the file, start the stopped cluster with `CHRONIK_PROJECT=none {}`",
+            cluster.command_line("up -d")
+        )
+    });
+    ControlError {
+        facts: failure.facts,
+        hints: failure.hints.into_iter().chain(without_file).collect(),
+        ..ControlError::new(code, failure.message)
+    }
+}
+
 /// Runs `work` with the exclusive right to set up the topics of a running cluster, and returns its warnings as text.
 pub(crate) async fn set_up(
-    project: &Project,
+    project: &DeclaredState,
     cluster: &Cluster,
     work: impl AsyncFnOnce(ProjectSetup<'_>) -> Result<Vec<SetupWarning>, SetupError>,
 ) -> Result<Vec<String>, Failure> {

@@ -64,11 +64,18 @@ pub(crate) fn default_cluster() -> String {
     variable("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
+const PROJECT_VARIABLE: &str = "CHRONIK_PROJECT";
+
+/// Whether the user has set `CHRONIK_PROJECT=none`.
+pub(crate) fn ignores_project_file() -> bool {
+    variable(PROJECT_VARIABLE).is_some_and(|name| name == "none")
+}
+
 /// Returns the path of the project file: the value of `CHRONIK_PROJECT`, or else the nearest `chronik.toml` in or above
 /// the working directory. Returns `None` if no file is found, or if `CHRONIK_PROJECT=none` disables the lookup.
 pub(crate) fn project_file() -> Option<PathBuf> {
-    match variable("CHRONIK_PROJECT") {
-        Some(name) if name == "none" => None,
+    match variable(PROJECT_VARIABLE) {
+        Some(_) if ignores_project_file() => None,
         Some(name) => Some(std::fs::canonicalize(&name).unwrap_or(name.into())),
         None => std::env::current_dir()
             .ok()?

@@ -50,7 +50,7 @@ pub struct ProducerIdentity {
     pub epoch: i16,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct NewTopic {
     pub name: String,
     /// The broker's default when `None` (KIP-464).

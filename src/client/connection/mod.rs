@@ -86,8 +86,11 @@ impl Connection {
         let addr = broker.socket;
         let profile = broker.profile();
         let connecting = async {
-            let stream = TcpStream::connect(addr).await?;
+            let mut stream = TcpStream::connect(addr).await?;
             stream.set_nodelay(true)?;
+            if let Some(secret) = &profile.setup_secret {
+                stream.write_all(secret.0.as_bytes()).await?;
+            }
             profile.transport.connect(stream).await
         };
         let connecting = connecting.map_err(|source| ClientError::connect_failed(addr, source));

@@ -34,6 +34,7 @@ use super::handlers::{
 use super::limits::MemoryPermit;
 use super::response_queue::EncodedResponse;
 use super::session::Session;
+use super::setup_gate::SetupGate;
 use crate::consumer_groups::{GroupClient, GroupCoordinators};
 
 /// A request that closes a fetch session is far smaller.
@@ -46,6 +47,7 @@ const UNCONFIRMED_ACLS_REASON: &str =
     "the ACLs of this node may be out of date, because it reaches no metadata leader";
 
 pub(super) struct Dispatcher {
+    gate: SetupGate,
     transport: Transport,
     context: Arc<HandlerContext>,
     groups: GroupCoordinators,
@@ -54,10 +56,11 @@ pub(super) struct Dispatcher {
 impl Dispatcher {
     /// Creates the dispatcher that routes each Kafka request to its handler. `context` is the node state that the
     /// handlers share, and `groups` serves the consumer group requests.
-    pub(super) fn new(context: HandlerContext, groups: GroupCoordinators) -> Self {
+    pub(super) fn new(context: HandlerContext, groups: GroupCoordinators, gate: SetupGate) -> Self {
         let context = Arc::new(context);
         let security = &context.cluster.spec().security;
         Self {
+            gate,
             transport: Transport::of(security, &security.options.main),
             context,
             groups,
@@ -71,7 +74,10 @@ impl FrameHandler for Dispatcher {
         socket: &'a mut TcpStream,
         client: SocketAddr,
     ) -> BoxFuture<'a, Result<(Stream<'a>, Session), CloseReason>> {
-        authentication::admit(socket, client, &self.transport, &self.context).boxed()
+        Box::pin(async move {
+            self.gate.pass(socket).await?;
+            authentication::admit(socket, client, &self.transport, &self.context).await
+        })
     }
 
     fn is_request(&self, [key, low, version, rest]: [u8; 4]) -> bool {

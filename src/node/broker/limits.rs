@@ -78,14 +78,20 @@ impl Limits {
         }
     }
 
-    /// The limit that one more connection would exceed, if there is one. Clients must leave enough files for the storage,
-    /// because a node exits if it cannot open a segment.
+    /// How many connections may be open. Clients must leave enough files for the storage, because a node exits if it cannot
+    /// open a segment.
+    pub(super) fn max_connections(&self) -> usize {
+        let reserved_files = defaults::MAX_OPEN_SEGMENT_FILES + defaults::OTHER_OPEN_FILES;
+        let free_files = (self.open_files as usize).saturating_sub(reserved_files);
+        self.connections
+            .min(free_files.max(defaults::MIN_CONNECTIONS))
+    }
+
+    /// The limit that one more connection would exceed, if there is one.
     pub(super) fn refusing_limit(&self, open_connections: usize) -> Option<Limit> {
-        let files =
-            open_connections + defaults::MAX_OPEN_SEGMENT_FILES + defaults::OTHER_OPEN_FILES;
         if open_connections >= self.connections {
             Some(Limit::Connections(self.connections))
-        } else if open_connections >= defaults::MIN_CONNECTIONS && files as u64 >= self.open_files {
+        } else if open_connections >= self.max_connections() {
             Some(Limit::OpenFiles(self.open_files))
         } else {
             None

@@ -1,7 +1,7 @@
 //! The Kafka port of a node: connections, requests, and one handler file per API.
 //!
 //! ```text
-//! listener ─▶ authentication ─▶ connection (frames, order, limits) ─▶ dispatch ─▶ authorization ─▶ handlers
+//! listener ─▶ setup_gate ─▶ authentication ─▶ connection (frames, order, limits) ─▶ dispatch ─▶ authorization ─▶ handlers
 //! ```
 //! A connection gets its responses in request order, and its appends reach a partition in arrival
 //! order. [`limits`] bounds the memory for data from clients.
@@ -22,6 +22,7 @@ mod refusal_log;
 mod response_queue;
 mod server;
 mod session;
+mod setup_gate;
 mod stats;
 
 use std::sync::{Arc, Mutex};
@@ -36,6 +37,7 @@ use self::dispatch::Dispatcher;
 use self::handlers::HandlerContext;
 use self::handlers::fetch::FetchSessions;
 use self::limits::{Limits, MemoryBudget};
+use self::setup_gate::SetupGate;
 use super::cluster::Cluster;
 use super::consumer_groups::GroupCoordinators;
 use super::transactions::TransactionCoordinators;
@@ -120,8 +122,9 @@ impl Broker {
             fetch_sessions: Arc::new(Mutex::new(FetchSessions::new(rand::random()))),
             shutdown: shutdown.clone(),
         };
+        let gate = SetupGate::new(self.cluster.clone(), &limits);
         let shared = ConnectionContext {
-            service: Dispatcher::new(context, self.groups.clone()),
+            service: Dispatcher::new(context, self.groups.clone(), gate),
             budget: MemoryBudget::new(limits.budget_bytes),
             limits,
             shutdown,

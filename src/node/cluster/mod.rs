@@ -20,6 +20,7 @@ mod reassignments;
 mod recovery;
 mod replicas;
 mod requests;
+mod setup;
 mod space;
 mod topic_update;
 

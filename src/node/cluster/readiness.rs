@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_model::setup::AWAITED_SETUP;
 use chronik_model::{GroupId, NodeId, NodeReport};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -29,6 +30,8 @@ const PORT_TIMEOUT: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Readiness {
     Ready,
+    /// The node serves only the setup of the project, and is ready when that setup is complete.
+    AwaitingSetup,
     /// The text completes "waiting for ...".
     NotReady(String),
     /// The metadata group cannot elect a leader: this node lost entries, and other nodes do not
@@ -41,8 +44,14 @@ impl Readiness {
     pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Ready => None,
+            Self::AwaitingSetup => Some(AWAITED_SETUP),
             Self::NotReady(reason) | Self::LostEntries(reason) => Some(reason),
         }
+    }
+
+    /// Whether the node has current metadata, and its wait for the leaders of partitions is over.
+    fn has_joined(&self) -> bool {
+        matches!(self, Self::Ready | Self::AwaitingSetup)
     }
 }
 
@@ -108,7 +117,7 @@ pub(crate) async fn run_readiness(
     let mut image = cluster.watch_image();
     let mut is_current = cluster.context.is_metadata_current.subscribe();
     let mut leader_wait = None;
-    let mut was_ready = false;
+    let mut had_joined = false;
     let mut last_report = LastReport::default();
     loop {
         last_report.update(&cluster);
@@ -126,17 +135,20 @@ pub(crate) async fn run_readiness(
                 reason
             }
             None if !caught_up => Readiness::NotReady(cluster.waits_for_metadata()),
-            None if *ready.borrow() == Readiness::Ready => Readiness::Ready,
+            None if ready.borrow().has_joined() => cluster.waits_for_setup(),
             None => {
                 let wait = leader_wait.get_or_insert_with(LeaderWait::new);
                 if wait.since.elapsed() >= PORT_TIMEOUT {
                     port.open.send_replace(true);
                 }
-                cluster.waits_for_leaders(wait)
+                match cluster.waits_for_leaders(wait) {
+                    Readiness::Ready => cluster.waits_for_setup(),
+                    waiting => waiting,
+                }
             }
         };
-        if now == Readiness::Ready && !was_ready {
-            was_ready = true;
+        if now.has_joined() && !had_joined {
+            had_joined = true;
             port.open.send_replace(true);
             // An error means that the node exits, for example because the port cannot be bound.
             if port.opened.wait_for(|opened| *opened).await.is_err() {
@@ -151,7 +163,7 @@ pub(crate) async fn run_readiness(
             changed = leaders.changed() => changed.is_ok(),
             changed = image.changed() => changed.is_ok(),
             changed = is_current.changed() => changed.is_ok(),
-            () = again, if !caught_up || *ready.borrow() != Readiness::Ready => true,
+            () = again, if !caught_up || !ready.borrow().has_joined() => true,
         };
         if !alive {
             return;
@@ -165,6 +177,7 @@ fn publish(ready: &watch::Sender<Readiness>, now: Readiness) {
     }
     report(&match now.reason() {
         None => NodeReport::Ready,
+        Some(_) if now == Readiness::AwaitingSetup => NodeReport::AwaitingSetup,
         Some(reason) => NodeReport::NotReady {
             reason: reason.to_owned(),
             lost_entries: matches!(now, Readiness::LostEntries(_)),
@@ -255,6 +268,14 @@ impl Cluster {
 }
 
 impl Cluster {
+    fn waits_for_setup(&self) -> Readiness {
+        if self.is_set_up() {
+            Readiness::Ready
+        } else {
+            Readiness::AwaitingSetup
+        }
+    }
+
     /// Why this node does not have the leader's metadata yet.
     fn waits_for_metadata(&self) -> String {
         let mut down = self.spec.node_ids();

@@ -1,4 +1,4 @@
-//! HTTP endpoints on the metrics port: health, status and metrics. Loopback only, read only.
+//! HTTP endpoints on the metrics port: health, status, metrics, and the markers of a project's setup. Loopback only.
 
 mod metrics;
 mod status;
@@ -7,10 +7,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
+use chronik_model::setup::SetupMarkerRequest;
+use chronik_ports::http::read_body;
 use metrics::Format;
 use tokio::sync::watch;
 
@@ -34,6 +37,7 @@ pub(crate) fn router(sources: StatusSources) -> Router {
         .route("/status", get(status))
         .route("/metrics", get(metrics))
         .route("/wake", get(wake))
+        .route(SetupMarkerRequest::PATH, post(mark_setup))
         .with_state(sources)
 }
 
@@ -62,6 +66,21 @@ fn ready_text(cluster: &Cluster) -> String {
 
 async fn wake(State(sources): State<StatusSources>) {
     sources.cluster.links.end_idle_state().await;
+}
+
+async fn mark_setup(
+    State(sources): State<StatusSources>,
+    body: Body,
+) -> Result<Json<bool>, StatusCode> {
+    let body = read_body(body).await.map_err(|error| error.status())?;
+    let request: SetupMarkerRequest =
+        serde_json::from_slice(&body).map_err(|_malformed| StatusCode::BAD_REQUEST)?;
+    let cluster = &sources.cluster;
+    if !request.secret.matches(cluster.spec().secret.as_bytes()) {
+        return Err(StatusCode::FORBIDDEN);
+    }
+    let is_complete = cluster.mark_setup(request.marker).await;
+    is_complete.map(Json).ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 async fn status(State(sources): State<StatusSources>) -> Response {

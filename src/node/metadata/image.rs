@@ -10,9 +10,9 @@ use chronik_model::{GroupId, NodeId, Settings, TopicId, defaults};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Reassignment;
 use super::scram::ScramChanges;
 use super::topic_table::TopicTable;
+use super::{Reassignment, SetupProgress};
 
 /// Stands for all brokers in [`MetadataImage::broker_configs`]. No node has this id.
 pub(crate) const ALL_BROKERS: NodeId = NodeId(0);
@@ -147,6 +147,8 @@ pub(crate) struct MetadataImage {
     /// Configs that were set for consumer groups, by group id.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub group_configs: BTreeMap<String, BTreeMap<String, String>>,
+    #[serde(default)]
+    pub setup: SetupProgress,
     /// The topics whose deletion this node has applied within the last [`defaults::FENCING_TIMEOUT`], and perhaps
     /// older ones. Other nodes may not know of these deletions yet.
     #[serde(serialize_with = "serialize_open_deletions")]

@@ -9,6 +9,7 @@ mod config_change;
 mod image;
 mod reassignment;
 pub(crate) mod scram;
+mod setup_progress;
 mod topic_table;
 
 pub(crate) use applier::MetadataApplier;
@@ -19,3 +20,4 @@ pub(crate) use image::{
     fits_partition_limit, is_exempt_from_limit,
 };
 pub(crate) use reassignment::{Assignment, Reassignment};
+pub(crate) use setup_progress::SetupProgress;

@@ -52,6 +52,7 @@ fn spec(directory: &Path) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
+        awaited_setup: None,
         security: chronik_model::security::Security::default(),
         node: ME,
         parent_pid: None,

@@ -141,7 +141,10 @@ impl ProjectFile {
             key: self.parse_schema(format!("{topic}-key"), schemas)?,
             value: self.parse_schema(format!("{topic}-value"), schemas)?,
         };
-        seed.encoded(&encoder).map(drop)
+        if encoder.key.is_none() && encoder.value.is_none() {
+            return Ok(());
+        }
+        seed.records(&encoder).map(drop)
     }
 }
 

@@ -8,13 +8,7 @@ impl ProjectSetup<'_> {
     pub(super) async fn set_acls(&mut self) -> Result<(), SetupError> {
         let wanted = &self.project.acls;
         if !self.has_authorizer {
-            if self
-                .project
-                .features
-                .security
-                .as_ref()
-                .is_some_and(|security| security.has_acls)
-            {
+            if self.project.has_acls {
                 self.note("the cluster was started without ACLs, so those of the file apply only after `down` and `up`".into());
             }
             return Ok(());

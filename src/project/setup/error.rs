@@ -19,7 +19,7 @@ pub enum SetupError {
     Control(#[from] ControlError),
     #[error(transparent)]
     Registry(#[from] RegistryCallError),
-    #[error("another `up` or `reset` is setting up the topics")]
+    #[error("another `reset`, or the supervisor, is setting up the topics")]
     Locked,
     #[error("cannot {action}")]
     Request {

@@ -1,6 +1,7 @@
 //! Brings the topics of a running cluster to the state of a project file.
 
 mod acls;
+mod declared_state;
 mod error;
 
 use std::cell::Cell;
@@ -22,8 +23,8 @@ use chronik_supervisor::{
 };
 use futures::future::try_join_all;
 
+pub use self::declared_state::DeclaredState;
 pub use self::error::{SetupError, SetupWarning};
-use super::Project;
 use super::seed::SeedAttempt;
 
 /// The leader epoch of a new partition. After a higher one, librdkafka ignores the leaders of a topic of the same name.
@@ -34,7 +35,7 @@ const TRY_LOCK_EVERY: Duration = Duration::from_millis(10);
 
 /// The exclusive right to set up the topics of a cluster.
 pub struct ProjectSetup<'a> {
-    project: &'a Project,
+    project: &'a DeclaredState,
     brokers: BrokerAddresses,
     registry: Option<RegistryClient>,
     has_authorizer: bool,
@@ -52,7 +53,7 @@ impl<'a> ProjectSetup<'a> {
     /// lock. Fails on a timeout, if the cluster is not running, or if it belongs to a different `chronik.toml` than
     /// `project`.
     pub async fn lock(
-        project: &'a Project,
+        project: &'a DeclaredState,
         user_dirs: &UserDirs,
         cluster: &ClusterName,
     ) -> Result<Self, SetupError> {
@@ -72,8 +73,9 @@ impl<'a> ProjectSetup<'a> {
                 ..ProjectState::default()
             },
             project,
-            brokers: BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::of(&spec)),
-            registry: RegistryClient::of(&spec.ports.nodes, &spec.security),
+            brokers: BrokerAddresses::direct(&spec.ports.nodes, &BrokerProfile::for_setup(&spec)),
+            registry: RegistryClient::of(&spec.ports.nodes, &spec.security)
+                .map(RegistryClient::for_setup),
             has_authorizer: spec.security.has_authorizer,
             engine: spec.engine,
             dir,
@@ -196,6 +198,9 @@ impl<'a> ProjectSetup<'a> {
     }
 
     async fn register_schemas(&mut self) -> Result<(), SetupError> {
+        if let Some(registry) = &self.registry {
+            registry.open_store().await?;
+        }
         for schema in &self.project.schemas {
             let registry = self.registry.as_ref().ok_or(SetupError::RegistryOff)?;
             let registered = async {
@@ -397,7 +402,7 @@ impl<'a> ProjectSetup<'a> {
         let mut seeds = BTreeMap::new();
         for topic in attempts.keys() {
             let encoder = Encoder::of_topic(self.registry.as_ref(), topic).await?;
-            seeds.insert(*topic, self.project.seeds[*topic].encoded(&encoder)?);
+            seeds.insert(*topic, self.project.seeds[*topic].records(&encoder)?);
         }
         self.dir.save_project_state(&self.state)?;
         let results = self

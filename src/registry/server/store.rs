@@ -85,6 +85,11 @@ impl Store {
         }
     }
 
+    /// Writes the whole state again if the cluster has lost the topic. Otherwise that happens only with the next change.
+    pub(super) async fn restore_topic(&mut self) -> Result<()> {
+        self.retry(Self::try_flush).await
+    }
+
     async fn retry(&mut self, attempt: impl AsyncFn(&mut Self) -> CallResult<()>) -> Result<()> {
         let began = Instant::now();
         let mut limit = FIRST_ATTEMPT_TIMEOUT;

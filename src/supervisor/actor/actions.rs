@@ -23,10 +23,19 @@ impl Supervisor {
                 .into_iter()
                 .try_for_each(|node| self.apply_action(action, node)),
             Command::End(id) => self.end_fault(id),
-            Command::StartAll => self.spec.node_ids().try_for_each(|node| {
-                self.resume(node);
-                self.apply_action(NodeAction::Start, node)
-            }),
+            Command::StartAll(project) => {
+                if let Some(project) = project {
+                    self.request_setup(project);
+                }
+                self.spec.node_ids().try_for_each(|node| {
+                    self.resume(node);
+                    self.apply_action(NodeAction::Start, node)
+                })
+            }
+            Command::RememberProject(project) => {
+                self.remember_project(project);
+                Ok(())
+            }
             Command::Down => {
                 self.stop_all(SupervisorExit::Asked);
                 Ok(())

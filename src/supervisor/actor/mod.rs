@@ -12,6 +12,7 @@ mod faults;
 mod node_entry;
 mod nodes;
 mod readiness;
+mod setup;
 mod stopping;
 
 use std::sync::Arc;
@@ -27,6 +28,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use self::context::ControlContext;
+pub use self::setup::ApplyProject;
+use self::setup::{ClusterProject, SetupResult};
 use super::api::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
     Fault, FaultId, LaunchRequest, NodeView, ReachedLimit, RecentRefusal, StartPhase,
@@ -57,6 +60,8 @@ pub(crate) enum Event {
     },
     /// A client fault may have hit its last request.
     ClientFaultsChanged,
+    /// The setup of the project has ended. `None` if it was canceled.
+    SetupEnded(Option<SetupResult>),
     /// A limit of the supervisor has refused something.
     LimitReached(Limit),
     /// Ctrl-C or a similar signal.
@@ -94,6 +99,10 @@ pub(crate) struct Supervisor {
     clients: ClientRelays,
     spawner: Spawner,
     nodes: Vec<NodeEntry>,
+    /// `None` if the cluster runs without a project.
+    project: Option<ClusterProject>,
+    apply_project: ApplyProject,
+    registry_gate: watch::Sender<bool>,
     /// The oldest first.
     faults: Vec<ActiveFault>,
     last_fault: FaultId,
@@ -124,7 +133,7 @@ impl Supervisor {
     pub(crate) fn new(
         prepared: PreparedCluster,
         (relays, client_relays): (Option<Relays>, ClientRelays),
-        spawner: Spawner,
+        (spawner, apply_project): (Spawner, ApplyProject),
         (request, started_at): (&LaunchRequest, Instant),
         cluster_events: broadcast::Sender<ClusterEvent>,
     ) -> Self {
@@ -139,8 +148,11 @@ impl Supervisor {
             )
         };
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
-        Self {
+        let mut supervisor = Self {
             nodes: spec.node_ids().map(entry).collect(),
+            project: None,
+            apply_project,
+            registry_gate: watch::Sender::new(true),
             start: Some(ClusterStart::new(
                 request,
                 spec.node_count(),
@@ -167,7 +179,11 @@ impl Supervisor {
             inbox,
             cluster_events,
             status: watch::Sender::default(),
+        };
+        if let Some(project) = &request.project {
+            supervisor.request_setup(project.clone());
         }
+        supervisor
     }
 
     /// Returns the channels and settings that the control socket needs to serve requests for this supervisor.
@@ -198,6 +214,7 @@ impl Supervisor {
         self.start_all();
         loop {
             self.update_readiness();
+            self.begin_setup_if_due();
             self.publish();
             if let Some(exit) = self.exit_reason() {
                 // Remove the directory while the ports are still leased. They are released when
@@ -247,6 +264,7 @@ impl Supervisor {
                 drop(answer.send(injected));
             }
             Event::ClientFaultsChanged => self.remove_used_faults(),
+            Event::SetupEnded(result) => self.on_setup_ended(result),
             Event::LimitReached(limit) => self.on_limit(None, limit),
             Event::Interrupt => self.on_interrupt(),
             Event::LauncherGone => self.stop_all(SupervisorExit::Asked),
@@ -340,6 +358,7 @@ impl Supervisor {
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),
             phases: self.phases.clone(),
+            setup: self.project.as_ref().map(|project| project.status.clone()),
             bootstrap: self.spec.bootstrap(),
             page_port: self.spec.ports.page,
             container_bootstrap: self.spec.containers.first().map(ClientListener::bootstrap),
@@ -364,7 +383,7 @@ impl Supervisor {
             ClusterState::Stopping
         } else if self.start.is_some() {
             ClusterState::Starting
-        } else if nodes.iter().all(NodeView::is_ready) {
+        } else if nodes.iter().all(NodeView::is_ready) && self.is_set_up() {
             ClusterState::Ready
         } else {
             ClusterState::Degraded

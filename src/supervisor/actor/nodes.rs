@@ -179,6 +179,7 @@ impl Supervisor {
             data_dir: self.claimed.dir().node_data(node),
             settings: self.spec.node_settings(),
             security: self.spec.security.clone(),
+            awaited_setup: self.project.as_ref().map(|project| project.setup_id),
         }
     }
 
@@ -249,7 +250,7 @@ impl Supervisor {
         let ports = node.ports;
         let events = self.events.clone();
         if serves {
-            let broker = BrokerProfile::of(&self.spec).on_loopback(ports.kafka);
+            let broker = BrokerProfile::for_setup(&self.spec).on_loopback(ports.kafka);
             node.spawn_probe(probe::wait_for_brokers(process, broker, brokers, events));
         } else if becomes_ready && !node.observed.healthy {
             node.spawn_probe(probe::poll_until_ready(process, ports, events));

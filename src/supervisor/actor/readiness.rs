@@ -64,9 +64,18 @@ impl ClusterStart {
     ///
     /// A long wait is pointless once a node reports lost log entries that no other node can supply. The deadline is
     /// then at most [`STUCK_FOR`] after the first such report.
-    pub(super) fn deadline(&self) -> Instant {
+    fn deadline(&self) -> Instant {
         let stuck = self.stuck_since.map(|since| since + STUCK_FOR);
         stuck.map_or(self.deadline, |stuck| stuck.min(self.deadline))
+    }
+
+    pub(super) fn extend_deadline(&mut self, by: Duration) {
+        self.deadline += by;
+    }
+
+    /// How many nodes must be ready before the cluster is; at least one.
+    pub(super) fn awaited_nodes(&self) -> usize {
+        self.conditions.required_brokers()
     }
 }
 
@@ -93,6 +102,13 @@ impl Supervisor {
         }
     }
 
+    /// When the start fails. `None` after the start, and during the setup of the project: large seeds take long, and each
+    /// request of the setup has its own timeout.
+    pub(super) fn start_deadline(&self) -> Option<Instant> {
+        let start = self.start.as_ref().filter(|_| !self.is_setup_running())?;
+        Some(start.deadline())
+    }
+
     /// Call this when the user has stopped or paused a node. If the cluster is starting, it no longer waits for all nodes.
     pub(crate) fn require_only_majority(&mut self) {
         if let Some(start) = &mut self.start {
@@ -107,9 +123,11 @@ impl Supervisor {
     /// startup phases are complete.
     pub(crate) fn update_readiness(&mut self) {
         self.update_leader();
+        let is_set_up = self.is_set_up();
         let Some(start) = &mut self.start else {
             return;
         };
+        start.conditions.awaits_setup = !is_set_up;
         let running = || self.nodes.iter().filter(|node| node.state().can_answer());
         let stuck = running().any(|node| node.observed.lost_entries);
         let since = start.stuck_since.unwrap_or_else(Instant::now);
@@ -119,7 +137,8 @@ impl Supervisor {
         self.emit_waits(&progress);
         for phase in StartPhase::ALL {
             let complete = progress.pending.is_none_or(|pending| phase < pending);
-            if complete && self.phases.iter().all(|earlier| earlier.name != phase) {
+            let applies = phase != StartPhase::Setup || self.project.is_some() && is_set_up;
+            if complete && applies && self.phases.iter().all(|earlier| earlier.name != phase) {
                 self.complete_phase(phase);
             }
         }

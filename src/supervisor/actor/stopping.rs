@@ -5,7 +5,6 @@ use nix::sys::signal::Signal;
 use tokio::time::Instant;
 
 use super::node_entry::NodeEntry;
-use super::readiness::ClusterStart;
 use super::{Supervisor, SupervisorExit};
 use crate::api::{ClusterEvent, ControlError, ControlErrorCode, Fault};
 use crate::process::task::ProcessCommand;
@@ -18,6 +17,9 @@ impl Supervisor {
             return;
         }
         self.start = None;
+        if let Some(project) = &self.project {
+            project.cancel_setup();
+        }
         self.stopping = Some(match reason {
             SupervisorExit::Failed(_) => reason,
             _ if self.took.is_some() => reason,
@@ -81,20 +83,27 @@ impl Supervisor {
             .collect()
     }
 
-    /// Returns the reason for the supervisor to exit, once the cluster was stopped and no node is running. `None` until
+    /// Returns the reason for the supervisor to exit, once the cluster was stopped, and neither a node nor a setup is running. `None` until
     /// then.
     pub(crate) fn exit_reason(&self) -> Option<SupervisorExit> {
         let exit = self.stopping.as_ref()?;
-        self.running().is_empty().then(|| exit.clone())
+        (self.running().is_empty() && !self.is_setup_running()).then(|| exit.clone())
     }
 
     /// The earliest time at which [`Self::on_deadline`] has something to do. `None` if nothing is scheduled.
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
         let kills = self.nodes.iter().filter_map(NodeEntry::kill_at);
         let faults = self.faults.iter().filter_map(|active| active.ends_at);
-        let start = self.start.as_ref().map(ClusterStart::deadline);
-
-        kills.chain(faults).chain(start).min()
+        let setup = self
+            .project
+            .as_ref()
+            .filter(|_| self.stopping.is_none())
+            .and_then(|project| project.schedule.next_begin());
+        kills
+            .chain(faults)
+            .chain(self.start_deadline())
+            .chain(setup)
+            .min()
     }
 
     /// Handles the supervisor's expired timers. Kills nodes that did not stop within their grace period, reverts faults
@@ -107,8 +116,10 @@ impl Supervisor {
             }
         }
         self.expire_faults(now);
-        let start = self.start.as_ref();
-        if start.is_some_and(|start| start.deadline() <= now) {
+        if self
+            .start_deadline()
+            .is_some_and(|deadline| deadline <= now)
+        {
             self.fail_by_timeout();
         }
     }

@@ -23,6 +23,8 @@ pub enum ControlErrorCode {
     PortTaken,
     /// A directory, a socket or another precondition is missing.
     Precondition,
+    /// The project cannot be applied to the cluster.
+    SetupFailed,
     NoCluster,
     NotRunning,
     /// Another supervisor already runs this cluster. Send the request to that one.
@@ -44,6 +46,7 @@ impl ControlErrorCode {
             Self::NodeDied => "NODE_DIED",
             Self::PortTaken => "PORT_TAKEN",
             Self::Precondition => "PRECONDITION",
+            Self::SetupFailed => "SETUP_FAILED",
             Self::NoCluster => "NO_CLUSTER",
             Self::NotRunning => "NOT_RUNNING",
             Self::AlreadyRunning => "ALREADY_RUNNING",

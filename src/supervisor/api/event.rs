@@ -32,12 +32,14 @@ pub enum StartPhase {
     Applied,
     /// Each awaited node lists all awaited brokers in its Metadata response.
     Brokers,
+    /// The project is applied. A cluster without a project does not have this phase.
+    Setup,
     /// `/health/ready` of each awaited node returns 200.
     Healthy,
 }
 
 impl StartPhase {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Prepared,
         Self::Spawned,
         Self::Bound,
@@ -45,6 +47,7 @@ impl StartPhase {
         Self::Led,
         Self::Applied,
         Self::Brokers,
+        Self::Setup,
         Self::Healthy,
     ];
 }

@@ -9,6 +9,7 @@ use chronik_ports::{PAGE_OFFSET, PlanPolicy, PortLayout, RegistryPort, SearchPor
 use serde::{Deserialize, Serialize};
 
 use super::cluster_name::ClusterName;
+use super::project::ProjectDocument;
 
 /// Where the directory of a cluster is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +57,8 @@ pub struct LaunchRequest {
     /// The `--set` values. They override the stored settings of the cluster, and are stored too.
     pub settings: Settings,
     pub features: Features,
+    /// The supervisor applies it before the nodes serve a client.
+    pub project: Option<ProjectDocument>,
     /// Which nodes must be ready before the cluster is READY.
     pub wait: AwaitedNodes,
     /// How long the cluster may take to become ready.
@@ -110,6 +113,7 @@ impl LaunchRequest {
             links: LinkMode::Relayed,
             settings: Settings::default(),
             features: Features::default(),
+            project: None,
             wait: AwaitedNodes::All,
             timeout: defaults::READY_TIMEOUT,
         }

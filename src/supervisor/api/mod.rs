@@ -7,6 +7,7 @@ mod exit;
 mod fault;
 mod launch_request;
 mod log_tail;
+mod project;
 mod request;
 mod selector;
 mod status;
@@ -23,6 +24,7 @@ pub use fault::{
 pub(crate) use fault::{FaultError, LinkEffect};
 pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest, LinkMode};
 pub use log_tail::{escape, is_error, last_line};
+pub use project::{ProjectDocument, SetupStatus};
 pub(crate) use request::{ActionRequest, Command, Request, Response};
 pub use request::{ActionResult, NodeAction};
 pub use selector::Selector;

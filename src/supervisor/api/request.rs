@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
 use super::fault::{Fault, FaultId, HealScope, InjectedFault, ProcessFault};
+use super::project::ProjectDocument;
 use super::selector::Selector;
 
 /// An action on the process of a node.
@@ -157,8 +158,10 @@ pub(crate) enum Command {
     /// End a fault of a link, a client or a disk.
     #[serde(skip)]
     End(FaultId),
-    /// Resume the paused nodes, and start those that are down.
-    StartAll,
+    /// Resume the paused nodes, and start those that are down. Then apply the project, if there is one.
+    StartAll(Option<ProjectDocument>),
+    /// The caller has applied this project itself. Use it if the metadata is lost.
+    RememberProject(ProjectDocument),
     /// Stop the cluster.
     Down,
     /// Stop the cluster by killing its nodes, because the caller will delete their data.

@@ -17,6 +17,7 @@ use super::error::{ControlError, ControlErrorCode, Problem};
 use super::event::StartPhase;
 use super::exit::LastErrors;
 use super::fault::{Fault, FaultId};
+use super::project::SetupStatus;
 
 /// A completed phase of the start.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -31,9 +32,9 @@ pub struct CompletedPhase {
 pub enum ClusterState {
     #[default]
     Starting,
-    /// All nodes are ready.
+    /// All nodes are ready, and the project is applied.
     Ready,
-    /// The start is complete, but some node is not ready.
+    /// The start is complete, but some node is not ready, or the project is not applied.
     Degraded,
     Stopping,
 }
@@ -100,6 +101,9 @@ pub struct ClusterStatus {
     pub took_ms: Option<f64>,
     /// The phases completed so far.
     pub phases: Vec<CompletedPhase>,
+    /// The setup of the project; absent if the cluster runs without a project.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub setup: Option<SetupStatus>,
     /// The bootstrap servers for Kafka clients.
     pub bootstrap: String,
     /// The same for clients in containers; absent without `--listen-containers`.
@@ -281,6 +285,11 @@ impl ClusterStatus {
             .metrics
             .filter(|_| self.engine.is_none())
             .map_or(StatusPort::Kafka(node.ports.kafka), StatusPort::Http)
+    }
+
+    /// Whether the project is applied. Always true without a project.
+    pub fn is_set_up(&self) -> bool {
+        self.setup.as_ref().is_none_or(SetupStatus::is_complete)
     }
 
     /// The number of nodes that are ready.

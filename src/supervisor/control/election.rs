@@ -40,7 +40,7 @@ pub async fn leader_for(
 #[derive(Debug, Clone)]
 pub(crate) enum ElectionGroup {
     Metadata,
-    Partition(PartitionQuery),
+    Partition(Box<PartitionQuery>),
 }
 
 #[derive(Debug, Clone)]
@@ -55,11 +55,13 @@ impl ElectionGroup {
     /// leader, and the metadata group otherwise.
     pub(crate) fn from_selector(selector: &Selector, profile: &BrokerProfile) -> Self {
         match selector {
-            Selector::PartitionLeader { topic, partition } => Self::Partition(PartitionQuery {
-                topic: topic.clone(),
-                partition: *partition,
-                profile: profile.clone(),
-            }),
+            Selector::PartitionLeader { topic, partition } => {
+                Self::Partition(Box::new(PartitionQuery {
+                    topic: topic.clone(),
+                    partition: *partition,
+                    profile: profile.clone(),
+                }))
+            }
             _ => Self::Metadata,
         }
     }

@@ -38,6 +38,8 @@ use crate::state_dir::user_dirs::{UserDirError, UserDirs};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
+/// A request may have a project with all its seeds.
+const MAX_REQUEST_BYTES: usize = 2 << 30;
 /// A client that does not read a response within this time is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -148,7 +150,7 @@ impl Drop for ControlSocket {
 async fn serve_client(stream: UnixStream, context: ControlContext) {
     let (read, write) = stream.into_split();
     let mut client = Client {
-        requests: Lines::new(read),
+        requests: Lines::with_limit(read, MAX_REQUEST_BYTES),
         responses: write,
         guarded: false,
         context,
@@ -368,7 +370,7 @@ mod tests {
         let handle = ClusterHandle::connect(&user_dirs, &request.cluster)
             .await
             .unwrap();
-        let error = handle.start_all().await.unwrap_err();
+        let error = handle.start_all(None).await.unwrap_err();
         assert_eq!(error.code, ControlErrorCode::NotRunning);
         handle.down().await.unwrap();
     }

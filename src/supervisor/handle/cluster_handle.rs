@@ -23,7 +23,7 @@ use crate::api::traffic::{Activity, Traffic};
 use crate::api::{
     ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
     ControlError, ControlErrorCode, Fault, HealScope, InjectedFault, NodeAction, NodeView, Problem,
-    Request, Response, Selector,
+    ProjectDocument, Request, Response, Selector,
 };
 use crate::probe::wait_until_ports_close;
 use crate::process::lines::Lines;
@@ -100,11 +100,18 @@ impl ClusterHandle {
         self.request(&Request::Nodes, ANSWER_TIMEOUT).await
     }
 
-    /// Starts the nodes that are down, and resumes those that are paused. Does not wait for them. Fails if
-    /// the cluster is stopping or unreachable, or a node cannot be spawned.
-    pub async fn start_all(&self) -> Result<(), ControlError> {
-        self.request(&Request::Command(Command::StartAll), ANSWER_TIMEOUT)
-            .await
+    /// Starts the nodes that are down, resumes those that are paused, and requests a setup of `project`. Does not wait:
+    /// the status shows the progress. Fails if the cluster is stopping or unreachable, or a node cannot be spawned.
+    pub async fn start_all(&self, project: Option<ProjectDocument>) -> Result<(), ControlError> {
+        let request = Request::Command(Command::StartAll(project));
+        self.request(&request, READY_TIMEOUT).await
+    }
+
+    /// Tells the supervisor that the caller has applied `project`, so that a setup after a loss of the metadata uses this
+    /// version. Has no effect on a cluster that runs without a project. Fails if the cluster is stopping or unreachable.
+    pub async fn remember_project(&self, project: ProjectDocument) -> Result<(), ControlError> {
+        let request = Request::Command(Command::RememberProject(project));
+        self.request(&request, READY_TIMEOUT).await
     }
 
     /// Waits until the cluster is ready, and returns its status. Fails if that takes longer than `timeout`.

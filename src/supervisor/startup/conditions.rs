@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::setup::AWAITED_SETUP;
 use chronik_model::{NodeId, NodeReport};
 
 use crate::api::{AwaitedNodes, StartPhase};
@@ -30,6 +31,8 @@ pub(crate) struct ObservedState {
     pub has_been_ready: bool,
     /// Whether the node is ready, as it last reported.
     pub ready: bool,
+    /// Whether the node lacks only the setup of the project to be ready.
+    pub awaits_setup: bool,
     /// Why the node is not ready, as it reported.
     pub not_ready: Option<String>,
     /// Whether the node lost log entries that no other node can send.
@@ -82,24 +85,32 @@ impl ObservedState {
             NodeReport::Serving => self.serving = true,
             NodeReport::Ready => {
                 self.ready = true;
+                self.awaits_setup = false;
                 self.has_been_ready = true;
                 self.not_ready = None;
+                self.lost_entries = false;
+            }
+            NodeReport::AwaitingSetup => {
+                self.set_not_ready(AWAITED_SETUP.to_owned());
+                self.awaits_setup = true;
                 self.lost_entries = false;
             }
             NodeReport::NotReady {
                 reason,
                 lost_entries,
             } => {
-                self.ready = false;
-                self.not_ready = Some(reason);
+                self.set_not_ready(reason);
                 self.lost_entries = lost_entries;
             }
-            NodeReport::Leaving => {
-                self.ready = false;
-                self.not_ready = Some(String::from("leaving"));
-            }
+            NodeReport::Leaving => self.set_not_ready(String::from("leaving")),
             NodeReport::Fatal { error, hint } => self.fatal = Some((error, hint)),
         }
+    }
+
+    fn set_not_ready(&mut self, reason: String) {
+        self.ready = false;
+        self.awaits_setup = false;
+        self.not_ready = Some(reason);
     }
 }
 
@@ -121,6 +132,8 @@ pub(crate) struct StartConditions {
     required: usize,
     /// How many peers a node must be connected with.
     links: usize,
+    /// Whether the project still has to be applied.
+    pub awaits_setup: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,6 +167,7 @@ impl StartConditions {
             nodes: node_count,
             required,
             links,
+            awaits_setup: false,
         }
     }
 
@@ -242,12 +256,17 @@ impl StartConditions {
         let Some(goal) = goal.filter(follows) else {
             return Some((StartPhase::Led, missing_leader(node, goal)));
         };
-        if let Some(on) = missing_index(node, goal).filter(|_| !node.polled) {
+        // A node that waits for the setup has caught up already, and the setup keeps moving the goal.
+        if let Some(on) = missing_index(node, goal).filter(|_| !node.polled && !node.awaits_setup) {
             return Some((StartPhase::Applied, on));
         }
         let wanted = self.required_brokers();
         if node.brokers.is_none_or(|brokers| brokers < wanted) {
             return Some((StartPhase::Brokers, missing_brokers(node, wanted)));
+        }
+        if self.awaits_setup {
+            let on = node.not_ready.as_deref().unwrap_or(AWAITED_SETUP);
+            return Some((StartPhase::Setup, on.to_owned()));
         }
         if !node.healthy {
             let on = node

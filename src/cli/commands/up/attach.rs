@@ -7,15 +7,15 @@ use chronik_model::{ClientListener, ClusterSpec, HostPort};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports, check_option_conflicts,
-    find, load_spec,
+    LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports, SetupStatus,
+    check_option_conflicts, find, load_spec,
 };
 use tokio::time::{Instant, sleep};
 
 use super::{Args, LOOK_AGAIN};
 use crate::cli::context::cluster::user_dirs;
 use crate::cli::context::duration::millis;
-use crate::cli::context::launch::ReadyCluster;
+use crate::cli::context::launch::{ReadyCluster, has_majority};
 use crate::cli::output::advice::{command, with_advice};
 use crate::cli::output::outcome::{CommandResult, Failure};
 use crate::cli::output::printer::Printer;
@@ -60,7 +60,7 @@ pub(super) async fn attach(
     }
     let loss = handle.dir().data_loss_warning();
     let started = async {
-        handle.start_all().await?;
+        handle.start_all(project.document()?).await?;
         until_ready(&handle, args, deadline).await
     };
     let mut status = started
@@ -71,7 +71,7 @@ pub(super) async fn attach(
         .chain(unmet(request, &status))
         .chain(dropped_settings(request))
         .chain(loss);
-    let mut ready = ReadyCluster::set_up(status.clone(), project).await?;
+    let mut ready = ReadyCluster::new(status.clone()).await?;
     ready.warnings.extend(warnings);
     Ok(ready.announce(printer))
 }
@@ -113,7 +113,7 @@ async fn without_stopping_nodes(
 async fn until_ready(
     handle: &ClusterHandle,
     args: &Args,
-    deadline: Instant,
+    mut deadline: Instant,
 ) -> Result<ClusterStatus, Failure> {
     let began = Instant::now();
     let name = args.cluster.named_cluster()?.name;
@@ -126,13 +126,21 @@ async fn until_ready(
     loop {
         let mut status = handle.quick_status().await?;
         let required = wait.required_count(status.nodes.len());
+        // Even `--wait none` waits for the setup if the cluster is serving clients under the earlier project.
+        if required > 0 || has_majority(&status) {
+            let setup_began = Instant::now();
+            status = after_running_setup(handle, status).await?;
+            deadline += setup_began.elapsed();
+        }
         let seems_ready = status.ready_nodes() >= required;
         if seems_ready && required > 0 {
             // A supervisor that is starting may still change the credentials.
             let spec = load_spec(&user_dirs(), &name)?;
             handle.confirm_ready(&mut status, &spec).await;
         }
-        if required == 0 || status.took_ms.is_some() && status.ready_nodes() >= required {
+        let is_ready =
+            status.took_ms.is_some() && status.ready_nodes() >= required && status.is_set_up();
+        if is_ready || required == 0 && !has_majority(&status) {
             return Ok(status);
         }
         if status.state == ClusterState::Stopping {
@@ -163,6 +171,22 @@ async fn until_ready(
             return Err(too_few_ready(&status).await);
         }
         sleep(LOOK_AGAIN).await;
+    }
+}
+
+/// Waits while the supervisor applies the project, and returns the status after that. The wait needs no deadline, because
+/// each request of the setup has one. Fails if the setup does.
+async fn after_running_setup(
+    handle: &ClusterHandle,
+    mut status: ClusterStatus,
+) -> Result<ClusterStatus, Failure> {
+    while status.setup == Some(SetupStatus::Running) {
+        sleep(LOOK_AGAIN).await;
+        status = handle.quick_status().await?;
+    }
+    match status.setup {
+        Some(SetupStatus::Failed { error }) => Err((*error).into()),
+        _ => Ok(status),
     }
 }
 

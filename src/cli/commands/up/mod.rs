@@ -6,14 +6,13 @@ mod enclosing_run;
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use attach::attach;
 use chronik_model::parse_duration;
 use chronik_ports::{PlanPolicy, SearchPortUse};
-use chronik_project::{Project, refuse_other_project};
+use chronik_project::{Project, file_of, refuse_other_project};
 use chronik_supervisor::{
     AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
     LaunchRequest, LinkMode, StartError, SupervisorExit, find, load_spec, remove_abandoned,
@@ -113,7 +112,7 @@ pub(crate) struct Args {
 /// Starts a cluster, or attaches to a running one. Fails if an option is invalid, or the cluster does not
 /// become ready.
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let project = Arc::new(args.load_project(printer)?);
+    let project = args.load_project(printer)?;
     let cluster = args.cluster.named_cluster()?;
     let is_of_run = environment::is_cluster_of_run(&cluster.name);
     // `run` may have overridden the project file, so only the options of this command must fit its cluster.
@@ -204,8 +203,20 @@ impl Args {
         self.ephemeral && self.until_stdin_closes
     }
 
+    /// The project file here, or else the one from which the stored cluster was set up. So a project's cluster gets its
+    /// ACLs from whichever directory it is started.
+    fn project_file(&self) -> Result<Option<PathBuf>, Failure> {
+        let here = environment::project_file();
+        if here.is_some() || environment::ignores_project_file() {
+            return Ok(here);
+        }
+        let cluster = self.cluster.named_cluster()?;
+        let is_stored = cluster.spec().is_ok_and(|spec| !spec.ephemeral);
+        Ok(file_of(&user_dirs(), &cluster.name).filter(|file| is_stored && file.exists()))
+    }
+
     fn load_project(&self, printer: &Printer) -> Result<Project, Failure> {
-        let mut project = self.options.load_project()?;
+        let mut project = self.options.load_project_from(self.project_file()?)?;
         if self.is_for_test() {
             project.drop_fixed_ports();
             project.containers = None;
@@ -262,6 +273,7 @@ impl Args {
                 LinkMode::Relayed
             },
             features: options.features(&running)?,
+            project: None,
             settings: options.settings(&running, like)?,
             wait: self.wait,
             timeout: self.timeout.unwrap_or_else(|| running.ready_timeout()),
@@ -292,14 +304,17 @@ fn foreground(
     printer: &Printer,
     args: &Args,
     request: &LaunchRequest,
-    project: &Arc<Project>,
+    project: &Project,
 ) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let stop = CancellationToken::new();
     let (failed, failure) = std::sync::mpsc::sync_channel(1);
-    let setup = ForegroundSetup {
+    let request = &LaunchRequest {
+        project: project.document()?,
+        ..request.clone()
+    };
+    let output = ForegroundOutput {
         printer: printer.clone(),
-        project: Arc::clone(project),
         stop: stop.clone(),
         failed,
     };
@@ -314,7 +329,7 @@ fn foreground(
     let exit = supervise(
         super::supervise::setup()?,
         request,
-        |events| watch(setup, events),
+        |events| watch(output, events),
         stop.cancelled_owned(),
     );
     match exit {
@@ -335,34 +350,32 @@ fn cancel_at_end_of_stdin(stop: CancellationToken) {
     });
 }
 
-/// Sets up the project's topics beside a supervisor that runs in this process.
+/// Reports the start of a supervisor that runs in this process.
 #[derive(Clone)]
-struct ForegroundSetup {
+struct ForegroundOutput {
     printer: Printer,
-    project: Arc<Project>,
     stop: CancellationToken,
     failed: SyncSender<Failure>,
 }
 
-impl ForegroundSetup {
-    /// Prints the READY line, or stops the cluster. Runs on a thread of its own, so that Ctrl-C need not wait for it.
-    fn start(self, status: ClusterStatus) {
-        std::thread::spawn(
-            move || match block_on(ReadyCluster::set_up(status, &self.project)) {
-                // The error is ignored: a closed stdout must not stop the cluster.
-                Ok(ready) => drop(print_ready(&self.printer, ready)),
-                Err(failure) => {
-                    drop(self.failed.send(failure));
-                    self.stop.cancel();
-                }
-            },
-        );
+impl ForegroundOutput {
+    /// Prints the READY line, or stops the cluster. Runs on a thread of its own, so that Ctrl-C need not wait for the
+    /// Schema Registry.
+    fn announce(self, status: ClusterStatus) {
+        std::thread::spawn(move || match block_on(ReadyCluster::new(status)) {
+            // The error is ignored: a closed stdout must not stop the cluster.
+            Ok(ready) => drop(print_ready(&self.printer, ready)),
+            Err(failure) => {
+                drop(self.failed.send(failure));
+                self.stop.cancel();
+            }
+        });
     }
 }
 
 /// Shows events on stderr. Prints the READY line on stdout when the cluster is ready.
-async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEvent>) {
-    let mut progress = StartProgress::new(&setup.printer);
+async fn watch(output: ForegroundOutput, mut events: broadcast::Receiver<ClusterEvent>) {
+    let mut progress = StartProgress::new(&output.printer);
     loop {
         let event = tokio::select! {
             event = events.recv() => event,
@@ -372,7 +385,7 @@ async fn watch(setup: ForegroundSetup, mut events: broadcast::Receiver<ClusterEv
             Ok(event) => {
                 progress.on_event(&event);
                 if let ClusterEvent::Ready { status } = event {
-                    setup.clone().start(*status);
+                    output.clone().announce(*status);
                 }
             }
             Err(broadcast::error::RecvError::Lagged(_)) => {}
@@ -430,6 +443,7 @@ mod tests {
             term: Some(1),
             took_ms: Some(212.4),
             phases: Vec::new(),
+            setup: None,
             bootstrap: "127.0.0.1:9092".into(),
             page_port: 9095,
             limits: Vec::new(),

@@ -2,7 +2,7 @@
 
 use chronik_model::{NodeId, PortPlan, Refusal, ReplicaRole};
 use chronik_supervisor::{
-    ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, escape,
+    ActiveFault, ClusterState, ClusterStatus, Fault, NodeState, NodeView, SetupStatus, escape,
 };
 use serde_json::Value;
 
@@ -65,6 +65,7 @@ pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity)
         Some(format!("{} waits for {on}", node.name))
     });
     parts.extend(waiting);
+    parts.extend(unfinished_setup(status, style));
     let leaderless = super::first_few(&status.leaderless_partitions).into_iter();
     parts.extend(leaderless.map(|names| format!("{} {names}", style.red("no leader:"))));
     let limits = status.limits.iter().map(|reached| {
@@ -88,6 +89,25 @@ pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity)
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
     parts.join("\n")
+}
+
+/// Says why chronik.toml is not applied; `None` if it is, or if the cluster has no project.
+fn unfinished_setup(status: &ClusterStatus, style: Style) -> Option<String> {
+    let text = match status.setup.as_ref()? {
+        SetupStatus::Complete { .. } => return None,
+        SetupStatus::Pending => "chronik.toml is applied as soon as enough nodes run".to_owned(),
+        SetupStatus::Running => "chronik.toml is being applied".to_owned(),
+        SetupStatus::Failed { error } => {
+            let up = command(&status.cluster, "up -d");
+            let mut lines = vec![format!("cannot apply chronik.toml: {}", error.message)];
+            lines.extend(error.facts.iter().cloned());
+            lines.push(format!(
+                "when the cause is gone, `{up}` applies the file again"
+            ));
+            lines.join("\n  ")
+        }
+    };
+    Some(format!("{} {text}", style.yellow("setup:")))
 }
 
 fn headline(status: &ClusterStatus, style: Style) -> String {

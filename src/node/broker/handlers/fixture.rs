@@ -111,6 +111,7 @@ pub(super) fn spec(settings: Settings) -> NodeSpec {
         cluster_name: "test".to_owned(),
         cluster_id: ClusterId::random(),
         secret: "00".repeat(32),
+        awaited_setup: None,
         security: chronik_model::security::Security::default(),
         node: NodeId(1),
         parent_pid: None,

@@ -70,6 +70,7 @@ impl Plan {
             cluster_name: "test".to_owned(),
             cluster_id: self.cluster,
             secret: "0123".repeat(16),
+            awaited_setup: None,
             security: chronik_model::security::Security::default(),
             node,
             parent_pid: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::acl::Acl;
+use chronik_model::setup::SetupMarker;
 use chronik_model::{GroupId, MetadataOutcome, NodeId, TopicId};
 use serde::{Deserialize, Serialize};
 
@@ -91,6 +92,9 @@ pub(crate) enum Command {
         offset: i64,
         at_ms: i64,
     },
+    MarkSetup {
+        marker: SetupMarker,
+    },
 }
 
 impl Command {
@@ -148,6 +152,9 @@ impl Command {
                 }
             }),
             Self::RecordLoss { id, offset, at_ms } => record_loss(image, id, offset, at_ms),
+            Self::MarkSetup { marker } => MetadataOutcome::Setup {
+                is_complete: image.setup.apply(marker),
+            },
         }
     }
 }

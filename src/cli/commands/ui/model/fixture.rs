@@ -83,6 +83,7 @@ pub(crate) fn cluster() -> ClusterStatus {
         term: Some(1),
         took_ms: Some(212.4),
         phases: Vec::new(),
+        setup: None,
         bootstrap: "127.0.0.1:9092".into(),
         page_port: 9095,
         limits: Vec::new(),

@@ -71,10 +71,10 @@ def produce_with_fault(binary, producer, idempotence, *fault):
     with Cluster(binary, options=["--client-links"]) as nodes:
         nodes.run("topic", "create", "numbers")
         nodes.run("net", *fault)
-        assert nodes.run("faults"), "the fault is not listed"
+        assert nodes.run("status")["faults"], "the fault is not listed"
         servers = f"KAFKA_BOOTSTRAP_SERVERS={nodes.bootstrap}"
         run("env", servers, *command(producer), "numbers", str(len(RECORDS)), idempotence)
-        left = nodes.run("faults")
+        left = nodes.run("status")["faults"]
         assert not left, left
         application = nodes.run("verdict")
         stored = run(binary, "consume", "numbers", "--from-beginning", "--cluster", nodes.name)

@@ -97,7 +97,7 @@ def signal_leader(action, cluster, topic):
 
 def isolate_leader(cluster, topic):
     leader = str(target_partition(cluster, topic)["leader"])
-    cluster.run("net", "partition", leader, ",".join({*"123"} - {leader}))
+    cluster.run("net", "partition", leader)
     return {}
 
 

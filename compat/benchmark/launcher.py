@@ -90,7 +90,7 @@ def start(subjects, figures):
 
 
 def commands(subjects, figures):
-    """How long do the commands for faults take? The elections are those of the metadata leader, in a cluster without
+    """How long do the commands for faults take? The elections are those of the controller, in a cluster without
     clients. That cluster has just started, except in the row `idle`, for which it has been idle for 20 s.
     """
     for subject in in_turns(subjects, 3 * ROUNDS):

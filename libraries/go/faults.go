@@ -19,37 +19,38 @@ type Requests struct {
 
 // Kill sends SIGKILL to nodes, such as "2" or "leader:orders/0".
 func (c *Cluster) Kill(selector string) ([]FaultID, error) {
-	return c.signal("kill", selector)
+	return c.injectPerNode("kill", selector)
 }
 
 // Stop stops nodes gracefully.
 func (c *Cluster) Stop(selector string) ([]FaultID, error) {
-	return c.signal("stop", selector)
+	return c.injectPerNode("stop", selector)
 }
 
 // Pause sends SIGSTOP to nodes.
 func (c *Cluster) Pause(selector string) ([]FaultID, error) {
-	return c.signal("pause", selector)
+	return c.injectPerNode("pause", selector)
 }
 
-// Partition separates groups of nodes, such as "1" and "2,3".
+// Partition cuts off each group of nodes, such as "leader:orders/0" or "1,2". The other nodes
+// stay together.
 func (c *Cluster) Partition(groups ...string) (FaultID, error) {
 	return c.inject(append([]string{"net", "partition"}, groups...)...)
 }
 
-// Cut drops all traffic in one direction. An end is a node, "client", or "client:NAME".
+// Cut drops all traffic in one direction. An end selects nodes, or is "client" or "client:NAME".
 func (c *Cluster) Cut(sender, receiver string) (FaultID, error) {
-	return c.inject("net", "cut", sender+".."+receiver)
+	return c.inject("net", "cut", sender, receiver)
 }
 
 // Slow delays the traffic between two ends, in each direction.
 func (c *Cluster) Slow(one, other string, delay time.Duration) (FaultID, error) {
-	return c.inject("net", "slow", one+"="+other, fmt.Sprintf("%dms", delay.Milliseconds()))
+	return c.inject("net", "slow", one, other, fmt.Sprintf("%dms", delay.Milliseconds()))
 }
 
 // ResetConnections resets existing and new connections between two ends.
 func (c *Cluster) ResetConnections(one, other string) (FaultID, error) {
-	return c.inject("net", "reset", one+"="+other)
+	return c.inject("net", "reset", one, other)
 }
 
 // LoseResponse executes requests such as "produce", and loses their responses; one by default.
@@ -67,22 +68,22 @@ func (c *Cluster) DeliverLate(api string, requests Requests) (FaultID, error) {
 	return c.inject(requests.appendTo("net", "deliver-late", api)...)
 }
 
-// SlowDisk makes each sync of a running node take longer.
-func (c *Cluster) SlowDisk(selector string, delay time.Duration) (FaultID, error) {
-	return c.inject("disk", "slow", selector, fmt.Sprintf("%dms", delay.Milliseconds()))
+// SlowDisk makes each sync of running nodes take longer.
+func (c *Cluster) SlowDisk(selector string, delay time.Duration) ([]FaultID, error) {
+	return c.injectPerNode("disk", "slow", selector, fmt.Sprintf("%dms", delay.Milliseconds()))
 }
 
-// FillDisk leaves a running node no space for records.
-func (c *Cluster) FillDisk(selector string) (FaultID, error) {
-	return c.inject("disk", "fill", selector)
+// FillDisk leaves running nodes no space for records.
+func (c *Cluster) FillDisk(selector string) ([]FaultID, error) {
+	return c.injectPerNode("disk", "fill", selector)
 }
 
-// LoseDisk deletes all data of a node that is down.
+// LoseDisk deletes all data of nodes that are down.
 func (c *Cluster) LoseDisk(selector string) error {
 	return c.run(nil, "disk", "lose", selector)
 }
 
-// DamageDisk damages the write-ahead log of a node that is down.
+// DamageDisk damages the write-ahead logs of nodes that are down.
 func (c *Cluster) DamageDisk(selector string) error {
 	return c.run(nil, "disk", "damage", selector)
 }
@@ -128,8 +129,8 @@ func (c *Cluster) Reset() error {
 	return c.setUpTopics()
 }
 
-func (c *Cluster) signal(action, selector string) ([]FaultID, error) {
-	data, err := c.Command(action, selector)
+func (c *Cluster) injectPerNode(words ...string) ([]FaultID, error) {
+	data, err := c.Command(words...)
 	return injectedFaults(data), err
 }
 
@@ -146,12 +147,10 @@ func (c *Cluster) inject(words ...string) (FaultID, error) {
 // injectedFaults returns nil for the data of a command that injects no fault.
 func injectedFaults(data json.RawMessage) []FaultID {
 	var result struct {
-		Fault string
-		ID    FaultID
-		IDs   []FaultID `json:"fault_ids"`
+		IDs []FaultID `json:"fault_ids"`
 	}
-	if json.Unmarshal(data, &result) == nil && result.Fault != "" {
-		return []FaultID{result.ID}
+	if json.Unmarshal(data, &result) != nil {
+		return nil
 	}
 	return result.IDs
 }

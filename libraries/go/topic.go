@@ -41,11 +41,11 @@ func (t Topic) setUp(c cli) error {
 		if err == nil {
 			return nil
 		}
-		var faults []any
-		if err := c.run(&faults, "faults"); err != nil {
+		var status struct{ Faults []any }
+		if err := c.run(&status, "status"); err != nil {
 			return err
 		}
-		if len(faults) == 0 {
+		if len(status.Faults) == 0 {
 			failures++
 		}
 		if failures == maxFailuresWithoutFault || time.Now().After(deadline) {

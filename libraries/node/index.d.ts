@@ -48,9 +48,9 @@ export interface Cluster {
   stop(selector: string): Promise<FaultId[]>;
   /** Sends SIGSTOP to nodes. */
   pause(selector: string): Promise<FaultId[]>;
-  /** Separates groups of nodes, such as "1" and "2,3". */
+  /** Cuts off each group of nodes, such as "leader:orders/0" or "1,2". The other nodes stay together. */
   partition(...groups: string[]): Promise<FaultId>;
-  /** Drops all traffic in one direction. An end is a node, "client", or "client:NAME". */
+  /** Drops all traffic in one direction. An end selects nodes, or is "client" or "client:NAME". */
   cut(sender: string, receiver: string): Promise<FaultId>;
   /** Delays the traffic between two ends, in each direction. */
   slow(one: string, other: string, delayMs: number): Promise<FaultId>;
@@ -60,15 +60,15 @@ export interface Cluster {
   loseResponse(api: string, requests?: Requests): Promise<FaultId>;
   /** Delivers requests such as "end-txn" after their retries; one by default. */
   deliverLate(api: string, requests?: Requests): Promise<FaultId>;
-  /** Makes each sync of a running node take longer. */
-  slowDisk(selector: string, delayMs: number): Promise<FaultId>;
+  /** Makes each sync of running nodes take longer. */
+  slowDisk(selector: string, delayMs: number): Promise<FaultId[]>;
   /** Answers requests with an error such as "NOT_ENOUGH_REPLICAS". */
   fail(api: string, error: string, requests?: Requests): Promise<FaultId>;
-  /** Leaves a running node no space for records. */
-  fillDisk(selector: string): Promise<FaultId>;
-  /** Deletes all data of a node that is down. */
+  /** Leaves running nodes no space for records. */
+  fillDisk(selector: string): Promise<FaultId[]>;
+  /** Deletes all data of nodes that are down. */
   loseDisk(selector: string): Promise<void>;
-  /** Damages the write-ahead log of a node that is down. */
+  /** Damages the write-ahead logs of nodes that are down. */
   damageDisk(selector: string): Promise<void>;
   /**
    * Ends one fault. Without an id, ends all, and starts the nodes that are down.

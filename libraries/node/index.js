@@ -90,15 +90,15 @@ class Cluster {
   }
 
   async cut(sender, receiver) {
-    return this.#inject(["net", "cut", `${sender}..${receiver}`]);
+    return this.#inject(["net", "cut", sender, receiver]);
   }
 
   async slow(one, other, delayMs) {
-    return this.#inject(["net", "slow", `${one}=${other}`, `${delayMs}ms`]);
+    return this.#inject(["net", "slow", one, other, `${delayMs}ms`]);
   }
 
   async resetConnections(one, other) {
-    return this.#inject(["net", "reset", `${one}=${other}`]);
+    return this.#inject(["net", "reset", one, other]);
   }
 
   async loseResponse(api, requests) {
@@ -114,11 +114,11 @@ class Cluster {
   }
 
   async slowDisk(selector, delayMs) {
-    return this.#inject(["disk", "slow", selector, `${delayMs}ms`]);
+    return (await this.command("disk", "slow", selector, `${delayMs}ms`)).fault_ids;
   }
 
   async fillDisk(selector) {
-    return this.#inject(["disk", "fill", selector]);
+    return (await this.command("disk", "fill", selector)).fault_ids;
   }
 
   async loseDisk(selector) {
@@ -162,7 +162,7 @@ class Cluster {
 
   async command(...words) {
     const result = await this.#cli.command(...words);
-    this.#ownFaults.push(...(result?.fault ? [result.id] : (result?.fault_ids ?? [])));
+    this.#ownFaults.push(...(result?.fault_ids ?? []));
     return result;
   }
 

@@ -51,32 +51,32 @@ test("each fault has a method", async (t) => {
   const cluster = await start();
   t.after(() => cluster.close());
   await cluster.heal(...(await cluster.pause("1")));
-  await cluster.heal(await cluster.slowDisk("1", 5));
+  await cluster.heal(...(await cluster.slowDisk("1", 5)));
   await cluster.heal(await cluster.deliverLate("end-txn"));
   await cluster.fillDisk("1");
   await cluster.stop("3");
   await cluster.damageDisk("3");
   await cluster.loseDisk("3");
   await cluster.pause("2");
-  await cluster.partition("1", "2,3");
+  await cluster.partition("1");
   await cluster.slow("client", "1", 5);
   await cluster.resetConnections("1", "3");
   await cluster.loseResponse("produce");
   await cluster.fail("fetch", "NOT_LEADER_OR_FOLLOWER", { topic: "orders", client: "billing", count: 2 });
   await cluster.heal(await cluster.cut("1", "2"));
-  const active = (await cluster.command("faults")).map(({ fault }) => fault);
+  const active = (await cluster.command("status")).faults.map(({ fault }) => fault);
   assert.deepEqual(active, [
     "disk-full node-1",
     "stop node-3",
     "pause node-2",
-    "partition node-1 | node-2,node-3",
-    "slow client=node-1 5ms",
-    "reset node-1=node-3",
+    "partition node-1 node-2,node-3",
+    "slow client node-1 5ms",
+    "reset node-1 node-3",
     "lose-response produce",
     "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
   ]);
   await cluster.reset();
-  assert.deepEqual(await cluster.command("faults"), []);
+  assert.deepEqual((await cluster.command("status")).faults, []);
 });
 
 test("settings and topics survive a reset", async (t) => {

@@ -25,7 +25,7 @@ async function setUp(cli, name, wanted) {
     try {
       return await create(cli, name, wanted);
     } catch (error) {
-      if ((await cli.command("faults")).length === 0) failures++;
+      if ((await cli.command("status")).faults.length === 0) failures++;
       if (failures === MAX_FAILURES_WITHOUT_FAULT || performance.now() > deadline) throw error;
     }
     await delay(RETRY_MS);

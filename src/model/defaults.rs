@@ -141,10 +141,10 @@ pub const FAILED_BROKER_LISTED_FOR: Duration = Duration::from_secs(9);
 /// Interval of a node's periodic work, such as announcing its leaderships again. A follower leaves
 /// the ISR if it still lacks a committed entry after one to two intervals.
 pub const TICK_EVERY: Duration = Duration::from_secs(1);
-/// A node is fenced this long after the last tick at which it has reached the metadata leader. An election, a transfer and
+/// A node is fenced this long after the last tick at which it has reached the controller. An election, a transfer and
 /// most stalls of a machine end earlier.
 pub const FENCE_AFTER: Duration = Duration::from_secs(4);
-/// A node is fenced within this time after it has lost the metadata leader. It needs up to a tick to notice the loss.
+/// A node is fenced within this time after it has lost the controller. It needs up to a tick to notice the loss.
 pub const FENCING_TIMEOUT: Duration = FENCE_AFTER.saturating_add(TICK_EVERY);
 /// After the failure of a leader, each further candidate campaigns this much later than the one
 /// before.

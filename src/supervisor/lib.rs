@@ -32,15 +32,15 @@ pub mod wait;
 
 pub use actor::{ApplyProject, SupervisorExit};
 pub use api::{
-    ActionResult, ActiveFault, AwaitedNodes, ClientEffect, ClientFault, ClusterEvent, ClusterName,
-    ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode, DataLocation,
-    DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass, HealScope,
-    InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction, NodePartitionStats,
-    NodeState, NodeView, Problem, ProcessExit, ProcessFault, ProjectDocument, ReachedLimit,
-    RecentRefusal, RequestFilter, Selector, ServiceFault, SetupStatus, StartPhase, escape,
-    is_error, last_line, traffic,
+    ActionResult, ActiveFault, AwaitedNodes, BadSelector, ClientEffect, ClientFault, ClusterEvent,
+    ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
+    DataLocation, DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass,
+    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction,
+    NodePartitionStats, NodeState, NodeView, Problem, ProcessExit, ProcessFault, ProjectDocument,
+    ReachedLimit, Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector,
+    ServiceFault, SetupStatus, StartPhase, escape, is_error, last_line, traffic,
 };
-pub use control::election::leader_for;
+pub use control::roles::{Selection, select};
 pub use engine::installation;
 pub use handle::cluster_handle::{ClusterEvents, ClusterHandle, FaultGuard};
 pub use handle::launcher::{

@@ -22,9 +22,9 @@ use super::api::{
 use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 
 /// Timeout of one request of a probe.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two requests of a probe.
-const ASK_AGAIN: Duration = Duration::from_millis(5);
+pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of the requests for the command `status`, in case a node hangs.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// The children of an engine's command are killed after it, and need this long to close their ports.

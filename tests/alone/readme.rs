@@ -179,7 +179,7 @@ fn the_readme_check_rejects_command_output_whose_counts_differ_from_the_example(
     assert!(pattern("1000").is_match("exit Some(0)\n1000\n"));
     assert!(!pattern("1000").is_match("exit Some(0)\n0\n"));
     assert!(!pattern("127.0.0.1:9092,127.0.0.1:9192").is_match("one, two"));
-    let ready = pattern("READY nodes=3 leader=node-1 took=0.10s");
-    assert!(ready.is_match("READY nodes=3 leader=node-2 took=1.52s"));
-    assert!(!ready.is_match("READY nodes=2 leader=node-2 took=1.52s"));
+    let ready = pattern("READY nodes=3 controller=node-1 took=0.10s");
+    assert!(ready.is_match("READY nodes=3 controller=node-2 took=1.52s"));
+    assert!(!ready.is_match("READY nodes=2 controller=node-2 took=1.52s"));
 }

@@ -133,9 +133,9 @@ fn is_killed_in(scenario: &str, step: &str, fault: &str) {
         running.stderr.find(said).is_some(),
         "{scenario} says {step:?}"
     );
-    // `faults` can take long on a busy machine, so the scenario is stopped meanwhile.
+    // `status` can take long on a busy machine, so the scenario is stopped meanwhile.
     running.signal(Signal::SIGSTOP);
-    let faults = user.data(&["faults", "--cluster", &only_cluster(&user)]);
+    let faults = user.data(&["status", "--cluster", &only_cluster(&user)])["faults"].take();
     assert!(
         faults.to_string().contains(fault),
         "no {fault} is active: {faults}"

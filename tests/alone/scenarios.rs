@@ -167,7 +167,7 @@ fn the_clean_startup_scenario_passes_with_added_latency_on_client_connections() 
     let _turn = TURN.blocking_lock();
     let user = User::new();
     let status = user.up(&["--client-links"]);
-    user.ok(&["net", "slow", "client=all", "175ms"]);
+    user.ok(&["net", "slow", "client", "all", "175ms"]);
     user.ok(&[
         "scenario",
         "clean-startup",

@@ -69,7 +69,7 @@ fn a_fault_is_injected_although_each_topic_is_deleted_at_once() {
     let suite = format!(
         "for n in $(seq 200); do
            for words in 'topic create' 'produce --count=1' 'topic delete'; do {bin} $words t$n; done
-           {bin} faults | grep -q kill && break
+           {bin} status | grep -q 'fault.*kill' && break
          done; true",
         bin = env!("CARGO_BIN_EXE_chronik-dev")
     );

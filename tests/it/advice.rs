@@ -52,7 +52,7 @@ fn a_refused_command_works_after_the_commands_of_its_hints() {
         ),
         ("pause 3", "start 3"),
         ("status", "schema list"),
-        ("status", "net slow client=1 1ms"),
+        ("status", "net slow client 1 1ms"),
         ("down", "topic describe orders"),
         ("status", "disk lose 2 --accept-loss"),
     ] {

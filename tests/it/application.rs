@@ -30,7 +30,7 @@ fn the_verdict_is_unknown_if_no_requested_fault_took_effect() {
     let user = User::new();
     // Faults begin after the first ack, and no produce request follows it.
     let script = "$0 topic create a; echo 1 | $0 produce a
-        for _ in $(seq 600); do $0 faults --json | grep -q detail && exit; sleep 0.05; done; exit 9";
+        for _ in $(seq 600); do $0 status | grep -q ^fault && exit; sleep 0.05; done; exit 9";
     for fault in ["lost-produce-response", "leader-pause", "disk-full"] {
         let (code, verdict) = run(&user, &format!("--faults {fault}"), script);
         assert_eq!(

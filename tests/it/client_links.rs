@@ -67,7 +67,7 @@ async fn an_injected_produce_error_affects_only_the_selected_topic() {
         "net fail produce NOT_ENOUGH_REPLICAS --topic a --count 2",
     );
     assert_eq!(
-        data(&user, "faults")[0]["fault"],
+        data(&user, "status")["faults"][0]["fault"],
         "fail produce NOT_ENOUGH_REPLICAS --topic a --count 2"
     );
     let connection = Connection::open(&relay, WITHIN).await.unwrap();
@@ -136,7 +136,7 @@ async fn clients_recover_from_errors_injected_into_metadata_and_coordinator_requ
         3
     );
     assert_eq!(data(&user, "verdict")["clients"][0]["consumed"], 3);
-    assert_eq!(data(&user, "faults"), json!([]));
+    assert_eq!(data(&user, "status")["faults"], json!([]));
 }
 
 #[tokio::test]
@@ -161,19 +161,19 @@ async fn a_non_idempotent_retry_after_a_lost_response_duplicates_the_record() {
 #[tokio::test]
 async fn the_net_command_can_delay_cut_and_reset_the_connections_of_selected_clients() {
     let (user, relay) = cluster();
-    data(&user, "net cut client:another..1");
-    data(&user, "net slow client=leader 100ms");
+    data(&user, "net cut client:another 1");
+    data(&user, "net slow client leader 100ms");
     let began = Instant::now();
     let connection = Connection::open(&relay, WITHIN).await.unwrap();
     assert!(began.elapsed() >= Duration::from_millis(200));
-    data(&user, "net cut client:chronik-dev..1 --for 2s");
+    data(&user, "net cut client:chronik-dev 1 --for 2s");
     assert!(matches!(
         connection.call(produce("a"), WITHIN).await,
         Err(ClientError::Closed { .. })
     ));
-    data(&user, "net reset client=all");
+    data(&user, "net reset client all");
     assert!(Connection::open(&relay, WITHIN).await.is_err());
-    data(&user, "net heal");
+    data(&user, "heal");
     let connection = Connection::open(&relay, WITHIN).await.unwrap();
     assert_eq!(
         results(&connection.call(produce("a"), WITHIN).await.unwrap()),

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use chronik_client::admin::NewTopic;
 use chronik_client::http;
 use chronik_model::NodeId;
+use chronik_supervisor::{Fault, ProcessFault};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
@@ -46,7 +47,7 @@ fn leaves_a_pair(cuts: &[Edge]) -> bool {
 
 async fn cut(cluster: &Cluster, cuts: &[Edge]) {
     for (from, to) in cuts {
-        cluster.run(&format!("net cut {from}..{to}")).await;
+        cluster.cut(*from, *to).await;
     }
 }
 
@@ -82,7 +83,7 @@ async fn every_partition_accepts_writes_as_long_as_two_nodes_can_reach_each_othe
     for set in 0..1_u32 << edges.len() {
         let is_cut = |(bit, edge): (usize, &Edge)| (set & (1 << bit) != 0).then_some(*edge);
         let cuts: Vec<Edge> = edges.iter().enumerate().filter_map(is_cut).collect();
-        cluster.run("net heal").await;
+        cluster.heal_links().await;
         cut(&cluster, &cuts).await;
         if !leaves_a_pair(&cuts) {
             continue;
@@ -154,8 +155,7 @@ async fn a_coordinator_without_a_majority_rejects_offset_fetch() {
     cluster.create_topic("orders", 1).await;
     let old = commit(&cluster, &NODES, 100).await;
     let majority = others(old);
-    let groups = format!("{old} {},{}", majority[0], majority[1]);
-    cluster.run(&format!("net partition {groups}")).await;
+    cluster.isolate(old).await;
     commit(&cluster, &majority, 200).await;
     until(
         "the old coordinator refuses",
@@ -185,7 +185,7 @@ async fn clients_of_an_isolated_node_fail_over_to_the_majority() {
     let alone = NODES[0];
     orders
         .during(async {
-            cluster.run("net partition 1 2,3").await;
+            cluster.isolate(alone).await;
             until("the isolated node names no leader of its own", async || {
                 let view = cluster.view(alone).await?;
                 assert_eq!(view.brokers.len(), NODES.len(), "{view:?}");
@@ -226,7 +226,9 @@ async fn creating_a_topic_succeeds_while_a_follower_node_is_paused() {
         .into_iter()
         .find(|node| node.to_string() != leader)
         .expect("three nodes");
-    cluster.run(&format!("pause {follower}")).await;
+    cluster
+        .inject(Fault::Process(follower, ProcessFault::Pause))
+        .await;
     goes_on(&cluster, "topic create t --partitions 3").await;
 }
 
@@ -276,10 +278,7 @@ async fn an_isolated_node_rejects_produce_requests_even_with_replication_factor_
         .run("topic create orders --partitions 1 --replication-factor 1")
         .await;
     let alone = cluster.leader("orders", 0).await;
-    let rest = others(alone);
-    cluster
-        .run(&format!("net partition {alone} {},{}", rest[0], rest[1]))
-        .await;
+    cluster.run(&format!("net partition {alone}")).await;
     until(
         "the node returns NOT_LEADER_OR_FOLLOWER",
         async || match produce::one(&cluster.kafka(alone), ("orders", 0), b"here", SOON).await {
@@ -288,7 +287,7 @@ async fn an_isolated_node_rejects_produce_requests_even_with_replication_factor_
         },
     )
     .await;
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     takes_a_record(&cluster, 0).await;
 }
 

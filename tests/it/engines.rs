@@ -101,7 +101,7 @@ async fn each_chronik_server_process_is_started_with_its_config_file_ports_and_e
         user.fails(words, 5, "is not available with engine chronik-server");
     }
     if chronik_platform::HAS_LOOPBACK_RANGE {
-        user.ok(&["net", "cut", "1..2"]);
+        user.ok(&["net", "cut", "1", "2"]);
     }
 }
 
@@ -203,7 +203,7 @@ fn the_up_command_rejects_more_nodes_than_the_engine_file_allows() {
     );
     let said = describe_output(&user.run(&up));
     assert!(
-        said.contains("STARTED cluster=dev nodes=0 leader=unknown"),
+        said.contains("STARTED cluster=dev nodes=0 controller=unknown"),
         "{said}"
     );
     let admin = &user.data(&["status"])["nodes"][0]["ports"]["admin"];

@@ -211,8 +211,8 @@ async fn an_old_partition_leader_steps_down_even_if_its_link_to_one_follower_is_
     cluster.create_topic("orders", 1).await;
     let old = cluster.leader("orders", 0).await;
     let next = others(old)[0];
-    cluster.run(&format!("net cut {old}..{next}")).await;
-    cluster.run(&format!("net cut {next}..{old}")).await;
+    cluster.run(&format!("net cut {old} {next}")).await;
+    cluster.run(&format!("net cut {next} {old}")).await;
     cluster.run(&format!("pause {old}")).await;
     let new = cluster
         .leader_other_than(Some(old), ORDERS, &others(old))
@@ -226,7 +226,7 @@ async fn an_old_partition_leader_steps_down_even_if_its_link_to_one_follower_is_
         Ok(())
     })
     .await;
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     let healed = cluster.leader_other_than(Some(old), ORDERS, &[old]).await;
     assert_eq!(healed, new);
 }

@@ -10,7 +10,7 @@ fn words(command: &str) -> Vec<&str> {
 }
 
 fn active(user: &User) -> Value {
-    let faults = user.data(&["faults"]);
+    let faults = user.data(&["status"])["faults"].take();
     faults
         .as_array()
         .unwrap()
@@ -27,9 +27,9 @@ fn the_heal_command_ends_one_fault_by_id_or_all_faults() {
         "disk fill 1",
         "kill 3",
         "pause 2",
-        "net cut 1..2",
-        "net cut 1..3",
-        "net slow client=1 5ms",
+        "net cut 1 2",
+        "net cut 1 3",
+        "net slow client 1 5ms",
     ] {
         user.ok(&words(command));
     }
@@ -52,14 +52,14 @@ async fn every_kind_of_timed_fault_ends_when_its_duration_expires() {
     user.up(&["--client-links"]);
     for command in [
         "disk fill 1",
-        "net reset 1=2",
-        "net cut client..1",
+        "net reset 1 2",
+        "net cut client 1",
         "pause 2",
         "kill 3",
     ] {
         user.ok(&words(&format!("{command} --for 200ms")));
     }
-    user.ok(&words("net cut 1..2 --for 1ms"));
+    user.ok(&words("net cut 1 2 --for 1ms"));
     until("all faults have ended", async || {
         let left = active(&user);
         (left == json!([])).then_some(()).ok_or(left.to_string())
@@ -73,9 +73,9 @@ fn a_new_network_fault_is_rejected_if_64_are_already_active() {
     let user = User::new();
     user.up(&["--nodes", "2"]);
     for _ in 0..64 {
-        user.ok(&words("net slow 1=2 1ms"));
+        user.ok(&words("net slow 1 2 1ms"));
     }
-    user.fails(&words("net cut 1..2"), 5, "64 faults are already active");
+    user.fails(&words("net cut 1 2"), 5, "64 faults are already active");
 }
 
 #[test]

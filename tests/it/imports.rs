@@ -32,7 +32,7 @@ const ORDERS: [(&str, &str); 4] = [
     ),
     (
         "supervisor",
-        "wait run handle control actor startup engine relay probe process state_dir api",
+        "run handle control actor startup engine relay probe process state_dir wait api",
     ),
     (
         "node",

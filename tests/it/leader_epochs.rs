@@ -80,12 +80,11 @@ async fn the_leader_epoch_still_increases_after_the_only_replica_loses_its_disk(
     let replica = orders.partition().await.replicas[0];
     let stale = others(replica)[0];
     let current = others(replica)[1];
-    orders.run(&format!("net partition {stale} {replica},{current}"));
+    orders.run(&format!("net partition {stale}"));
     let before = orders.raise_epoch().await;
     orders.run(&format!("kill {replica},{current}"));
     orders.remove_disks(&[replica]);
-    orders.run("net heal");
-    orders.run("start all");
+    orders.run("heal");
     assert!(orders.partition().await.epoch > before);
 }
 

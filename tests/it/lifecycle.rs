@@ -61,7 +61,7 @@ async fn a_timed_pause_fault_still_expires_if_the_paused_node_is_killed() {
     user.ok(&["pause", "2", "--for", "1s"]);
     sigkill(&up["nodes"][1]["pid"]);
     let healed = wait::until("the fault is over", async || {
-        let faults = user.data(&["faults"]);
+        let faults = user.data(&["status"])["faults"].take();
         let over = faults.as_array().unwrap().is_empty();
         over.then_some(()).ok_or_else(|| faults.to_string())
     });
@@ -109,7 +109,7 @@ fn killing_a_foreground_up_command_also_terminates_the_nodes() {
     let base = base();
     let mut up = user.spawn(&["up", "--port-base", &base]);
     let ready = up.ready();
-    let start = "READY cluster=dev nodes=3 leader=node-";
+    let start = "READY cluster=dev nodes=3 controller=node-";
     assert!(ready.starts_with(start), "{ready}");
     assert!(
         ready
@@ -402,18 +402,21 @@ fn an_ephemeral_cluster_is_removed_after_its_supervisor_is_killed() {
 }
 
 #[test]
-fn the_net_heal_command_removes_link_faults_from_the_fault_list() {
+fn status_lists_link_faults_until_they_are_healed() {
     let user = User::new();
     user.up(&[]);
-    user.ok(&["net", "cut", "1..2", "--for", "30s"]);
-    user.ok(&["net", "slow", "1=3", "5ms"]);
-    let faults = user.data(&["faults"]);
-    assert_eq!(faults[0]["fault"], "cut node-1..node-2");
+    user.ok(&["net", "cut", "1", "2", "--for", "30s"]);
+    user.ok(&["net", "slow", "1", "3", "5ms"]);
+    let faults = user.data(&["status"])["faults"].take();
+    assert_eq!(faults[0]["fault"], "cut node-1 node-2");
     assert!(faults[0]["ends_in_ms"].as_f64().unwrap() > 0.0);
     assert_eq!(faults[1]["ends_in_ms"], Value::Null);
-    user.ok(&["net", "heal"]);
-    assert_eq!(user.data(&["faults"]), Value::from(Vec::<Value>::new()));
-    assert_eq!(user.run(&["net", "cut", "1..9"]).status.code(), Some(2));
+    user.ok(&["heal"]);
+    assert_eq!(
+        user.data(&["status"])["faults"].take(),
+        Value::from(Vec::<Value>::new())
+    );
+    assert_eq!(user.run(&["net", "cut", "1", "9"]).status.code(), Some(2));
 }
 
 #[test]

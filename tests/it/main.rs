@@ -49,6 +49,7 @@ mod preconditions;
 mod produce;
 mod production;
 mod project;
+mod reaction;
 mod ready;
 mod reassignment;
 mod recovery;

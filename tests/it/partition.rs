@@ -40,9 +40,10 @@ async fn one_edge(a: NodeId, b: NodeId) {
     let mut orders = Loaded::create(&cluster, "orders", 3).await;
     let before = terms(&cluster).await;
     let load = orders.during(async {
-        cluster.run(&format!("net cut {a}..{b} --for 3s")).await;
-        cluster.run(&format!("net cut {b}..{a} --for 3s")).await;
-        both_noticed(&cluster, a, b).await;
+        let ends = format!("{a},{b}");
+        // With both nodes at each end, one fault cuts both directions. The command may wait for most of that time.
+        let cut = format!("net cut {ends} {ends} --for 3s");
+        tokio::join!(cluster.run(&cut), both_noticed(&cluster, a, b));
         cluster.healed().await;
     });
     Box::pin(load).await;
@@ -83,7 +84,7 @@ async fn a_follower_behind_a_slow_link_stays_in_sync() {
     let load = orders.during(async {
         let slow = others(leader)[0];
         cluster
-            .run(&format!("net slow {leader}={slow} 100ms"))
+            .run(&format!("net slow {leader} {slow} 100ms"))
             .await;
         let since = Instant::now();
         until("leaders have checked their followers", async || {
@@ -94,7 +95,7 @@ async fn a_follower_behind_a_slow_link_stays_in_sync() {
             (passed > CHECKS).then_some(()).ok_or(format!("{passed:?}"))
         })
         .await;
-        cluster.run("net heal").await;
+        cluster.run("heal").await;
     });
     Box::pin(load).await;
     orders.judge().await;
@@ -109,8 +110,7 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
         .during(Box::pin(async {
             let alone = cluster.leader("orders", 0).await;
             let majority = others(alone);
-            let groups = format!("{alone} {},{}", majority[0], majority[1]);
-            cluster.run(&format!("net partition {groups}")).await;
+            cluster.isolate(alone).await;
             // The first request arrives before the leader can notice that it is isolated.
             for attempt in 0..ATTEMPTS {
                 let value = format!("sent to the minority: {attempt}").into_bytes();
@@ -128,7 +128,7 @@ async fn an_isolated_leader_acks_no_records_while_the_other_nodes_resume_acking(
                     .ok_or_else(|| "no acks".to_owned())
             })
             .await;
-            cluster.run("net heal").await;
+            cluster.run("heal").await;
             cluster.healed().await;
             cluster.in_sync("orders").await;
         }))

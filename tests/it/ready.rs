@@ -75,8 +75,8 @@ fn an_isolated_node_is_not_counted_as_ready() {
     user.ok(&["net", "partition", "1", "2,3"]);
     let line = user.ok(&["up", "-d", "--wait", "quorum"]);
     assert!(line.starts_with("READY cluster=dev nodes=2 "), "{line}");
-    assert!(!line.contains("leader=node-1"), "{line}");
-    user.fails(&["up", "-d"], 3, "net heal");
+    assert!(!line.contains("controller=node-1"), "{line}");
+    user.fails(&["up", "-d"], 3, "chronik-dev heal");
 }
 
 #[tokio::test]
@@ -97,7 +97,7 @@ async fn a_starting_node_opens_its_kafka_port_while_it_still_waits_for_a_partiti
         topic["partitions"][0]["replicas"],
         serde_json::json!([1, 2, 3])
     );
-    user.ok(&["net", "cut", "2..3"]);
+    user.ok(&["net", "cut", "2", "3"]);
     // Node 5 then needs both other replicas for a majority, so it knows that they run.
     user.ok(&["kill", "1,4,5"]);
     let _start = user.spawn(&["start", "5"]);
@@ -108,7 +108,7 @@ async fn a_starting_node_opens_its_kafka_port_while_it_still_waits_for_a_partiti
     until("the Kafka port is open", connect).await;
     assert_eq!(node()["waiting_for"], "a leader of orders/0");
 
-    user.ok(&["net", "heal"]);
+    user.ok(&["heal", "1"]);
     until("the node is ready", async || match node() {
         node if node["state"] == "ready" => Ok(()),
         node => Err(node.to_string()),
@@ -176,8 +176,8 @@ fn the_scenario_command_fails_if_a_node_of_the_cluster_is_already_down() {
 fn a_node_stays_ready_when_traffic_to_its_peers_is_delayed_by_400_ms() {
     let user = User::new();
     user.up(&[]);
-    user.ok(&["net", "slow", "1=3", "400ms"]);
-    user.ok(&["net", "slow", "2=3", "400ms"]);
+    user.ok(&["net", "slow", "1", "3", "400ms"]);
+    user.ok(&["net", "slow", "2", "3", "400ms"]);
     let line = user.ok(&["up", "-d"]);
     assert!(line.starts_with("READY cluster=dev nodes=3 "), "{line}");
 }
@@ -186,7 +186,7 @@ fn a_node_stays_ready_when_traffic_to_its_peers_is_delayed_by_400_ms() {
 fn a_scenario_refuses_to_start_on_a_cluster_with_a_cut_network_link() {
     let user = User::new();
     user.up(&[]);
-    user.ok(&["net", "cut", "1..2"]);
+    user.ok(&["net", "cut", "1", "2"]);
     let scenario = ["scenario", "leader-failover", "--cluster", "dev"];
     user.fails(&scenario, 5, "a network fault separates");
 }

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use chronik_model::NodeId;
+use chronik_supervisor::{Fault, ProcessFault};
 
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, SOON, others};
@@ -29,7 +30,7 @@ async fn disk_lost_while_another_was_behind(cluster: &Cluster) -> (NodeId, NodeI
     for other in [wiped, behind] {
         // Slows down the replication from the leader to the other nodes.
         cluster
-            .run(&format!("net slow {}={} 200ms", leader.0, other.0))
+            .run(&format!("net slow {} {} 200ms", leader.0, other.0))
             .await;
     }
     let data = cluster.node(wiped).await.data_dir;
@@ -43,7 +44,9 @@ async fn an_election_after_a_disk_loss_loses_no_acked_records() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     let (leader, wiped, behind) = disk_lost_while_another_was_behind(&cluster).await;
     cluster.run("start all").await;
-    cluster.run(&format!("kill {leader}")).await;
+    cluster
+        .inject(Fault::Process(leader, ProcessFault::Kill))
+        .await;
     for node in [wiped, behind] {
         let acked = produce::one(&cluster.kafka(node), ("orders", 0), b"early", SOON).await;
         let lost = acked.clone().is_ok_and(|offset| offset < RECORDS);
@@ -52,7 +55,7 @@ async fn an_election_after_a_disk_loss_loses_no_acked_records() {
             "{node} acked {acked:?}, where {RECORDS} records were"
         );
     }
-    cluster.run("net heal").await;
+    cluster.heal_links().await;
     cluster.run(&format!("start {leader}")).await;
     cluster.in_sync("orders").await;
     let words = format!("consume orders --from-beginning --max {RECORDS}");

@@ -33,8 +33,7 @@ async fn an_isolated_partition_leader_rejects_fetch_and_list_offsets_with_not_le
     assert_eq!(error, Some(OFFSET_OUT_OF_RANGE));
 
     let rest = others(old);
-    let cut = format!("net partition {old} {},{}", rest[0], rest[1]);
-    cluster.run(&cut).await;
+    cluster.isolate(old).await;
     let new = cluster.leader_other_than(Some(old), ORDERS, &rest).await;
     let append = async || produce::one(&cluster.kafka(new), ORDERS, b"new", SOON).await;
     until("the new leader takes a record", append).await;

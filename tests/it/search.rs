@@ -246,10 +246,7 @@ async fn a_search_fails_if_no_node_has_a_majority() {
 async fn every_node_finds_all_records_during_a_network_partition() {
     let cluster = orders().await;
     let lonely = cluster.leader(TOPIC, 0).await;
-    let rest: Vec<String> = others(lonely).iter().map(ToString::to_string).collect();
-    cluster
-        .run(&format!("net partition {lonely} {}", rest.join(",")))
-        .await;
+    cluster.run(&format!("net partition {lonely}")).await;
     until("the isolated node is not ready", async || {
         let health = http::get(cluster.metrics(lonely), "/health/ready", SOON).await;
         let (status, _) = health.map_err(|error| error.to_string())?;
@@ -263,7 +260,7 @@ async fn every_node_finds_all_records_during_a_network_partition() {
     }
     let found = cluster.run("search orders").await;
     assert_eq!(found["total"], i64::from(PARTITIONS) * EACH, "{found}");
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     all_found(cluster.search(lonely)).await;
 }
 

@@ -154,3 +154,36 @@ fn a_node_runs_with_the_number_of_threads_that_is_set() {
         user.expect("chronik-dev logs", 0, &format!("runtime threads={threads}"));
     }
 }
+
+#[test]
+fn up_and_status_show_each_remembered_setting_that_differs_from_its_default() {
+    let user = User::new();
+    let options =
+        "--nodes 1 --like kafka --sasl --tls --schema-registry --no-search --data-dir kept";
+    let settings = "--set num.partitions=4,auto.create.topics.enable=true";
+    let base = crate::support::user::base();
+    user.script(&format!(
+        "chronik-dev up -d --port-base {base} {options} {settings}; chronik-dev down"
+    ));
+    let line = "kept, --no-search, --schema-registry, --sasl, --tls, \
+        election.delay.ms=9000 (--like kafka), num.partitions=4\n";
+    for command in ["up -d", "up -d", "status"] {
+        user.expect(&format!("chronik-dev {command}"), 0, line);
+    }
+    user.expect("chronik-dev status", 0, "remembered settings: --data-dir /");
+    user.ok(&["down"]);
+    user.expect(
+        "chronik-dev up -d --set election.delay.ms=0",
+        0,
+        "--tls, num.partitions=4\n",
+    );
+}
+
+#[test]
+fn a_cluster_with_the_defaults_shows_no_settings() {
+    for options in [&["--nodes=1"][..], &["--nodes=1", "--ephemeral"]] {
+        let user = User::new();
+        assert!(user.up(options)["settings"].is_null());
+        assert!(!user.ok(&["status"]).contains("settings"));
+    }
+}

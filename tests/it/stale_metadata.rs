@@ -6,6 +6,7 @@ use chronik_client::Connection;
 use chronik_client::admin::{Admin, Coordinator, topic_name};
 use chronik_client::group::offsets::committed_offsets as offsets_in;
 use chronik_model::NodeId;
+use chronik_supervisor::{Fault, LinkFault};
 use kafka_protocol::messages::DeleteTopicsRequest;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
@@ -15,7 +16,19 @@ use crate::{offsets, produce};
 const CREATE: &str = "topic create orders --partitions 3 --replication-factor 1";
 const UNKNOWN_TOPIC: i16 = 3;
 
-/// Has the only replica of `partition`, and a faulty link to the metadata leader.
+/// The command `net` would return only when another node is the controller, and no metadata is stale any more.
+async fn break_link(cluster: &Cluster, fault: &str, from: NodeId, to: NodeId) {
+    if fault == "cut" {
+        return cluster.cut(from, to).await;
+    }
+    let reset = LinkFault::Reset {
+        a: [from].into(),
+        b: [to].into(),
+    };
+    cluster.inject(Fault::Link(reset)).await;
+}
+
+/// Has the only replica of `partition`, and a faulty link to the controller.
 struct StaleNode {
     cluster: Cluster,
     leader: NodeId,
@@ -31,10 +44,7 @@ impl StaleNode {
         let leader = view.controller.unwrap();
         let node = others(leader)[0];
         let partition = (0..3).find(|partition| view.leader("orders", *partition) == Some(node));
-        let link = if fault == "cut" { ".." } else { "=" };
-        cluster
-            .run(&format!("net {fault} {leader}{link}{node}"))
-            .await;
+        break_link(&cluster, fault, leader, node).await;
         Self {
             cluster,
             leader,
@@ -93,7 +103,7 @@ async fn a_node_with_stale_metadata_loses_no_acked_record_of_a_recreated_topic()
         .run("topic create orders --partitions 1 --replication-factor 3")
         .await;
     let is_acked = stale.is_acked().await;
-    stale.cluster.run("net heal").await;
+    stale.cluster.run("heal").await;
     let read = stale.cluster.run("consume orders --from-beginning").await;
     assert!(!is_acked || read.to_string().contains("late"), "{read}");
 }
@@ -119,7 +129,7 @@ async fn delete_topics_succeeds_on_a_node_whose_stale_metadata_lacks_the_topic()
     .await;
 }
 
-/// A group whose coordinator is not the metadata leader.
+/// A group whose coordinator is not the controller.
 async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str, Coordinator) {
     for group in ["a", "b", "c"] {
         let find = async || {
@@ -137,7 +147,7 @@ async fn group_on_other_node(cluster: &Cluster, leader: NodeId) -> (&'static str
 
 #[tokio::test]
 async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_metadata_leader() {
-    for (fault, link) in [("cut", ".."), ("reset", "=")] {
+    for fault in ["cut", "reset"] {
         let cluster = Cluster::up(Data::Ephemeral).await;
         cluster.run("topic create orders --partitions 3").await;
         let leader = cluster.view(NODES[0]).await.unwrap().controller.unwrap();
@@ -148,9 +158,7 @@ async fn an_offset_commit_succeeds_while_the_coordinator_is_cut_off_from_the_met
                 .map_err(|why| why.to_string())
         };
         until("the group commits", async || commit(7).await).await;
-        cluster
-            .run(&format!("net {fault} {leader}{link}{}", coordinator.node))
-            .await;
+        break_link(&cluster, fault, leader, coordinator.node).await;
         assert_eq!(commit(8).await, Ok(()), "after a {fault}");
     }
 }
@@ -171,14 +179,12 @@ async fn a_coordinator_with_stale_metadata_returns_no_offset_of_a_deleted_topic(
         Ok(offsets_in(&answer.map_err(|why| why.to_string())?, "orders").unwrap()[&0])
     };
     until("the group commits", async || commit(7).await).await;
-    cluster
-        .run(&format!("net cut {leader}..{}", coordinator.node))
-        .await;
+    cluster.cut(leader, coordinator.node).await;
     cluster.run("topic delete orders").await;
     cluster.run("topic create orders --partitions 3").await;
     let commit_at_once = until("the group commits", async || commit(3).await);
     let (first, ()) = tokio::join!(until("the coordinator answers", committed), commit_at_once);
     assert_ne!(first, Some(7));
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     assert_eq!(until("the coordinator answers", committed).await, Some(3));
 }

@@ -113,37 +113,36 @@ func TestEachFaultHasAMethod(t *testing.T) {
 		return fault
 	}
 	check(t, cluster.HealFault(signal(t, cluster.Pause, "1")))
-	check(t, cluster.HealFault(must(cluster.SlowDisk("1", time.Millisecond))))
+	slowDisk := func(selector string) ([]chronik.FaultID, error) { return cluster.SlowDisk(selector, time.Millisecond) }
+	check(t, cluster.HealFault(signal(t, slowDisk, "1")))
 	check(t, cluster.HealFault(must(cluster.DeliverLate("end-txn", chronik.Requests{}))))
-	must(cluster.FillDisk("1"))
+	signal(t, cluster.FillDisk, "1")
 	signal(t, cluster.Stop, "3")
 	check(t, cluster.DamageDisk("3"))
 	check(t, cluster.LoseDisk("3"))
 	signal(t, cluster.Pause, "2")
-	must(cluster.Partition("1", "2,3"))
+	must(cluster.Partition("1"))
 	must(cluster.Slow("client", "1", 5*time.Millisecond))
 	must(cluster.ResetConnections("1", "3"))
 	must(cluster.LoseResponse("produce", chronik.Requests{}))
 	must(cluster.Fail("fetch", "NOT_LEADER_OR_FOLLOWER", chronik.Requests{Topic: "orders", Client: "billing", Count: 2}))
 	check(t, cluster.HealFault(must(cluster.Cut("1", "2"))))
-	data, err := cluster.Command("faults")
-	check(t, err)
-	var active []struct{ Fault string }
-	check(t, json.Unmarshal(data, &active))
+	type status struct{ Faults []struct{ Fault string } }
+	active := command[status](t, cluster, "status").Faults
 	if !slices.Equal(active, []struct{ Fault string }{
 		{"disk-full node-1"},
 		{"stop node-3"},
 		{"pause node-2"},
-		{"partition node-1 | node-2,node-3"},
-		{"slow client=node-1 5ms"},
-		{"reset node-1=node-3"},
+		{"partition node-1 node-2,node-3"},
+		{"slow client node-1 5ms"},
+		{"reset node-1 node-3"},
 		{"lose-response produce"},
 		{"fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2"},
 	}) {
 		t.Fatal(active)
 	}
 	check(t, cluster.Reset())
-	if data, err = cluster.Command("faults"); string(data) != "[]" {
-		t.Fatal(string(data), err)
+	if left := command[status](t, cluster, "status").Faults; len(left) != 0 {
+		t.Fatal(left)
 	}
 }

@@ -100,7 +100,8 @@ func TestUnderRun(t *testing.T) {
 	command[any](t, other, "kill 3")
 	wantError(t, other.Reset(), "reset would delete")
 	other.Close()
-	if active := command[[]struct{ ID chronik.FaultID }](t, cluster, "faults"); len(active) != 1 || active[0].ID != foreign {
+	type fault struct{ ID chronik.FaultID }
+	if active := command[struct{ Faults []fault }](t, cluster, "status").Faults; len(active) != 1 || active[0].ID != foreign {
 		t.Fatal(active)
 	}
 	check(t, cluster.Heal())

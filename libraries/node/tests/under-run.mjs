@@ -15,7 +15,7 @@ test("tests share the cluster of run", async () => {
   await other.command("kill", "3");
   await assert.rejects(other.reset(), /reset would delete/);
   await other.close();
-  assert.deepEqual((await cluster.command("faults")).map(({ id }) => id), [foreign]);
+  assert.deepEqual((await cluster.command("status")).faults.map(({ id }) => id), [foreign]);
   await cluster.close();
   await assert.rejects(start({ nodes: 5 }), /nodes/);
   await assert.rejects(start({ topics: [{ name: "orders", partitions: 5 }] }), /exists without --partitions=5/);

@@ -111,20 +111,20 @@ class Cluster:
         return self.command("pause", selector)["fault_ids"]
 
     def partition(self, *groups):
-        """Separates groups of nodes, such as "1" and "2,3"."""
+        """Cuts off each group of nodes, such as "leader:orders/0" or "1,2". The other nodes stay together."""
         return self._inject("net", "partition", *groups)
 
     def cut(self, sender, receiver):
-        """Drops all traffic in one direction. An end is a node, "client", or "client:NAME"."""
-        return self._inject("net", "cut", f"{sender}..{receiver}")
+        """Drops all traffic in one direction. An end selects nodes, or is "client" or "client:NAME"."""
+        return self._inject("net", "cut", sender, receiver)
 
     def slow(self, one, other, delay_ms):
         """Delays the traffic between two ends, in each direction."""
-        return self._inject("net", "slow", f"{one}={other}", f"{delay_ms}ms")
+        return self._inject("net", "slow", one, other, f"{delay_ms}ms")
 
     def reset_connections(self, one, other):
         """Resets existing and new connections between two ends."""
-        return self._inject("net", "reset", f"{one}={other}")
+        return self._inject("net", "reset", one, other)
 
     def lose_response(self, api, *, topic=None, client=None, count=None):
         """Executes requests such as "produce", and loses their responses; one by default."""
@@ -139,19 +139,19 @@ class Cluster:
         return self._inject("net", "deliver-late", api, topic=topic, client=client, count=count)
 
     def slow_disk(self, selector, delay_ms):
-        """Makes each sync of a running node take longer."""
-        return self._inject("disk", "slow", selector, f"{delay_ms}ms")
+        """Makes each sync of running nodes take longer."""
+        return self.command("disk", "slow", selector, f"{delay_ms}ms")["fault_ids"]
 
     def fill_disk(self, selector):
-        """Leaves a running node no space for records."""
-        return self._inject("disk", "fill", selector)
+        """Leaves running nodes no space for records."""
+        return self.command("disk", "fill", selector)["fault_ids"]
 
     def lose_disk(self, selector):
-        """Deletes all data of a node that is down."""
+        """Deletes all data of nodes that are down."""
         self.command("disk", "lose", selector)
 
     def damage_disk(self, selector):
-        """Damages the write-ahead log of a node that is down."""
+        """Damages the write-ahead logs of nodes that are down."""
         self.command("disk", "damage", selector)
 
     def heal(self, fault=None):
@@ -221,9 +221,7 @@ class Cluster:
 
 
 def _injected_faults(result):
-    if not isinstance(result, dict):
-        return []
-    return [result["id"]] if "fault" in result else result.get("fault_ids", [])
+    return result.get("fault_ids", []) if isinstance(result, dict) else []
 
 
 def _stop(supervisor):

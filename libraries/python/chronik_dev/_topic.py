@@ -31,7 +31,7 @@ def set_up(cli, topic):
         try:
             return _create(cli, topic)
         except ChronikError:
-            failures += not cli.command("faults")
+            failures += not cli.command("status")["faults"]
             if failures == _MAX_FAILURES_WITHOUT_FAULT or time.monotonic() > deadline:
                 raise
         time.sleep(_RETRY_SECONDS)

@@ -89,26 +89,26 @@ input()
 
 def test_each_fault_has_a_method(chronik):
     chronik.heal(*chronik.pause("1"))
-    chronik.heal(chronik.slow_disk("1", 5))
+    chronik.heal(*chronik.slow_disk("1", 5))
     chronik.heal(chronik.deliver_late("end-txn"))
     chronik.fill_disk("1")
     chronik.stop("3")
     chronik.damage_disk("3")
     chronik.lose_disk("3")
     chronik.pause("2")
-    chronik.partition("1", "2,3")
+    chronik.partition("1")
     chronik.slow("client", "1", 5)
     chronik.reset_connections("1", "3")
     chronik.lose_response("produce")
     chronik.fail("fetch", "NOT_LEADER_OR_FOLLOWER", topic="orders", client="billing", count=2)
     chronik.heal(chronik.cut("1", "2"))
-    assert [active["fault"] for active in chronik.command("faults")] == [
+    assert [active["fault"] for active in chronik.command("status")["faults"]] == [
         "disk-full node-1",
         "stop node-3",
         "pause node-2",
-        "partition node-1 | node-2,node-3",
-        "slow client=node-1 5ms",
-        "reset node-1=node-3",
+        "partition node-1 node-2,node-3",
+        "slow client node-1 5ms",
+        "reset node-1 node-3",
         "lose-response produce",
         "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
     ]

@@ -22,7 +22,7 @@ def test_sharing(chronik, monkeypatch):
         other.command("kill", "3")
         with pytest.raises(ChronikError, match="reset would delete"):
             other.reset()
-    assert [fault["id"] for fault in chronik.command("faults")] == [foreign]
+    assert [fault["id"] for fault in chronik.command("status")["faults"]] == [foreign]
     chronik.heal()
     with pytest.raises(ChronikError, match="nodes"):
         start(nodes=5)

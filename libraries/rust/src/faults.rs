@@ -26,27 +26,27 @@ pub struct Requests<'a> {
 impl Cluster {
     /// Sends SIGKILL to nodes, such as `"2"` or `"leader:orders/0"`.
     pub fn kill(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
-        self.signal("kill", selector)
+        self.inject_per_node(&["kill", selector])
     }
 
     /// Stops nodes gracefully.
     pub fn stop(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
-        self.signal("stop", selector)
+        self.inject_per_node(&["stop", selector])
     }
 
     /// Sends SIGSTOP to nodes.
     pub fn pause(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
-        self.signal("pause", selector)
+        self.inject_per_node(&["pause", selector])
     }
 
-    /// Separates groups of nodes, such as "1" and "2,3".
+    /// Cuts off each group of nodes, such as "leader:orders/0" or "1,2". The other nodes stay together.
     pub fn partition(&self, groups: &[&str]) -> Result<FaultId, Error> {
         self.inject(&[&["net", "partition"], groups].concat())
     }
 
-    /// Drops all traffic in one direction. An end is a node, "client", or "client:NAME".
+    /// Drops all traffic in one direction. An end selects nodes, or is "client" or "client:NAME".
     pub fn cut(&self, sender: &str, receiver: &str) -> Result<FaultId, Error> {
-        self.inject(&["net", "cut", &format!("{sender}..{receiver}")])
+        self.inject(&["net", "cut", sender, receiver])
     }
 
     /// Delays the traffic between two ends, in each direction.
@@ -54,14 +54,15 @@ impl Cluster {
         self.inject(&[
             "net",
             "slow",
-            &format!("{one}={other}"),
+            one,
+            other,
             &format!("{}ms", delay.as_millis()),
         ])
     }
 
     /// Resets existing and new connections between two ends.
     pub fn reset_connections(&self, one: &str, other: &str) -> Result<FaultId, Error> {
-        self.inject(&["net", "reset", &format!("{one}={other}")])
+        self.inject(&["net", "reset", one, other])
     }
 
     /// Executes requests such as "produce", and loses their responses; one by default.
@@ -79,23 +80,23 @@ impl Cluster {
         self.inject_for(&["net", "deliver-late", api], requests)
     }
 
-    /// Makes each sync of a running node take longer.
-    pub fn slow_disk(&self, selector: &str, delay: Duration) -> Result<FaultId, Error> {
+    /// Makes each sync of running nodes take longer.
+    pub fn slow_disk(&self, selector: &str, delay: Duration) -> Result<Vec<FaultId>, Error> {
         let delay = format!("{}ms", delay.as_millis());
-        self.inject(&["disk", "slow", selector, &delay])
+        self.inject_per_node(&["disk", "slow", selector, &delay])
     }
 
-    /// Leaves a running node no space for records.
-    pub fn fill_disk(&self, selector: &str) -> Result<FaultId, Error> {
-        self.inject(&["disk", "fill", selector])
+    /// Leaves running nodes no space for records.
+    pub fn fill_disk(&self, selector: &str) -> Result<Vec<FaultId>, Error> {
+        self.inject_per_node(&["disk", "fill", selector])
     }
 
-    /// Deletes all data of a node that is down.
+    /// Deletes all data of nodes that are down.
     pub fn lose_disk(&self, selector: &str) -> Result<(), Error> {
         self.command(&["disk", "lose", selector]).map(drop)
     }
 
-    /// Damages the write-ahead log of a node that is down.
+    /// Damages the write-ahead logs of nodes that are down.
     pub fn damage_disk(&self, selector: &str) -> Result<(), Error> {
         self.command(&["disk", "damage", selector]).map(drop)
     }
@@ -137,15 +138,12 @@ impl Cluster {
     }
 
     pub(crate) fn record_faults(&self, result: &Value) {
-        let single = result.get("fault").and(result.get("id"));
-        let ids = items(&result["fault_ids"]).iter().chain(single);
         let mut faults = self.own_faults.lock().expect("no holder panics");
-        faults.extend(ids.filter_map(Value::as_u64).map(FaultId));
+        faults.extend(fault_ids(result));
     }
 
-    fn signal(&self, action: &str, selector: &str) -> Result<Vec<FaultId>, Error> {
-        let result = self.command(&[action, selector])?;
-        Ok(result["fault_ids"].as_array().into_iter().flatten().filter_map(|id| id.as_u64().map(FaultId)).collect())
+    fn inject_per_node(&self, words: &[&str]) -> Result<Vec<FaultId>, Error> {
+        Ok(fault_ids(&self.command(words)?))
     }
 
     fn inject(&self, words: &[&str]) -> Result<FaultId, Error> {
@@ -164,4 +162,10 @@ impl Cluster {
         words.extend(flags.iter().flatten().map(String::as_str));
         self.inject(&words)
     }
+}
+
+/// Empty for the output of a command that injects no fault.
+fn fault_ids(result: &Value) -> Vec<FaultId> {
+    let ids = items(&result["fault_ids"]).iter();
+    ids.filter_map(Value::as_u64).map(FaultId).collect()
 }

@@ -112,7 +112,9 @@ impl Cluster {
                 hints: Vec::new(),
             })?;
         }
-        Ok(text.lines().filter_map(|line| line.split_once('='))
+        Ok(text
+            .lines()
+            .filter_map(|line| line.split_once('='))
             .map(|(name, value)| (name.into(), value.into()))
             .collect())
     }

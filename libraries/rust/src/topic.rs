@@ -48,7 +48,7 @@ impl Topic {
         let deadline = Instant::now() + SETUP_TIMEOUT;
         let mut failures = 0;
         while let Err(error) = self.create(cli) {
-            if items(&cli.command(&["faults"])?).is_empty() {
+            if items(&cli.command(&["status"])?["faults"]).is_empty() {
                 failures += 1;
             }
             if failures == MAX_FAILURES_WITHOUT_FAULT || Instant::now() > deadline {

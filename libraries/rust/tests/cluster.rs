@@ -56,14 +56,14 @@ fn errors_have_a_message_and_hints() -> Result<(), Error> {
 fn each_fault_has_a_method() -> Result<(), Error> {
     let cluster = Cluster::start(Options::default())?;
     cluster.heal_fault(cluster.pause("1")?[0])?;
-    cluster.heal_fault(cluster.slow_disk("1", Duration::from_millis(5))?)?;
+    cluster.heal_fault(cluster.slow_disk("1", Duration::from_millis(5))?[0])?;
     cluster.heal_fault(cluster.deliver_late("end-txn", Requests::default())?)?;
     cluster.fill_disk("1")?;
     cluster.stop("3")?;
     cluster.damage_disk("3")?;
     cluster.lose_disk("3")?;
     cluster.pause("2")?;
-    cluster.partition(&["1", "2,3"])?;
+    cluster.partition(&["1"])?;
     cluster.slow("client", "1", Duration::from_millis(5))?;
     cluster.reset_connections("1", "3")?;
     cluster.lose_response("produce", Requests::default())?;
@@ -77,7 +77,7 @@ fn each_fault_has_a_method() -> Result<(), Error> {
         },
     )?;
     cluster.heal_fault(cluster.cut("1", "2")?)?;
-    let faults = cluster.command(&["faults"])?;
+    let faults = cluster.command(&["status"])?["faults"].take();
     let active: Vec<_> = faults
         .as_array()
         .unwrap()
@@ -90,15 +90,15 @@ fn each_fault_has_a_method() -> Result<(), Error> {
             "disk-full node-1",
             "stop node-3",
             "pause node-2",
-            "partition node-1 | node-2,node-3",
-            "slow client=node-1 5ms",
-            "reset node-1=node-3",
+            "partition node-1 node-2,node-3",
+            "slow client node-1 5ms",
+            "reset node-1 node-3",
             "lose-response produce",
             "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2",
         ]
     );
     cluster.reset()?;
-    assert_eq!(cluster.command(&["faults"])?.to_string(), "[]");
+    assert_eq!(cluster.command(&["status"])?["faults"].to_string(), "[]");
     Ok(())
 }
 
@@ -164,13 +164,13 @@ fn tests_share_the_cluster_of_run() -> Result<(), Error> {
     cluster.command(&["produce", "orders", "--count", "10"])?;
     let delay = Duration::from_millis(1);
     cluster.slow("client", "1", delay)?;
-    let foreign = cluster.command(&["faults"])?;
+    let foreign = cluster.command(&["status"])?["faults"].take();
     other.slow("client", "3", delay)?;
     other.command(&["kill", "3"])?;
     cluster.heal_fault(other.slow("client", "2", delay)?)?;
     assert_eq!(other.reset().unwrap_err().code, "PRECONDITION");
     other.close();
-    assert_eq!(cluster.command(&["faults"])?, foreign);
+    assert_eq!(cluster.command(&["status"])?["faults"], foreign);
     cluster.close();
     let nodes = Some(5);
     let error = Cluster::start(Options { nodes, ..options }).unwrap_err();

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_client::BrokerProfile;
 use chronik_model::Capability;
 use chronik_model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
 use chronik_supervisor::{
     ClientEffect, ClientFault, ControlError, DiskFault, Fault, FaultApi, FaultId, HealScope,
-    LinkFault, NodeAction, Problem, Selector, leader_for,
+    LinkFault, NodeAction, Problem, Role, Selector, select,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -108,10 +109,10 @@ impl FaultDriver<'_> {
         while self.hold(POLL_EVERY).await {
             let activity = self.run.handle.activity().await?;
             if let Some(used) = activity.partition.filter(|_| activity.records > records) {
-                let leader = Selector::PartitionLeader {
+                let leader = Selector::Role(Role::PartitionLeader {
                     topic: used.topic.to_string(),
                     partition: used.index as u32,
-                };
+                });
                 return Ok(Some(leader));
             }
         }
@@ -119,7 +120,7 @@ impl FaultDriver<'_> {
     }
 
     /// Injects a fault, lets it last, and returns the ids that it has in the recording. The application may delete the
-    /// topic of `leader` at any moment; the fault then hits the metadata leader.
+    /// topic of `leader` at any moment; the fault then hits the controller.
     async fn inject(
         &self,
         fault: RunFault,
@@ -130,7 +131,9 @@ impl FaultDriver<'_> {
             Err(error) if is_leaderless(&error) => {}
             done => return done.map(Option::unwrap_or_default),
         }
-        let ids = self.inject_at(fault, Selector::Leader).await?;
+        let ids = self
+            .inject_at(fault, Selector::Role(Role::Controller))
+            .await?;
         Ok(ids.unwrap_or_default())
     }
 
@@ -140,7 +143,14 @@ impl FaultDriver<'_> {
         fault: RunFault,
         leader: Selector,
     ) -> Result<Option<Vec<FaultId>>, ControlError> {
-        let Some(node) = leader_for(&leader, &self.run.handle.status().await?, self.run.spec).await
+        let status = self.run.handle.quick_status().await?;
+        let selection = select(&leader, &status, &BrokerProfile::of(self.run.spec), |_| {
+            true
+        })
+        .await;
+        let Some(node) = selection
+            .ok()
+            .and_then(|selection| selection.nodes.first().copied())
         else {
             return Ok(None);
         };
@@ -157,9 +167,8 @@ impl FaultDriver<'_> {
                     .await
             }
             RunFault::NetworkPartition => {
-                let others = self.run.spec.node_ids().filter(|other| *other != node);
-                let sides = vec![BTreeSet::from([node]), others.collect()];
-                let fault = Fault::Link(LinkFault::Partition(sides));
+                let isolated = vec![BTreeSet::from([node])];
+                let fault = Fault::Link(LinkFault::partition(isolated, self.run.spec.node_ids()));
                 self.inject_for(fault, self.election_time() + BROKEN).await
             }
             // It hits many requests, because only some pairs of transactions show a difference.

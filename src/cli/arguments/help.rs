@@ -14,7 +14,7 @@ pub(super) const GROUPS: [(&str, &str); 7] = [
     ("Inspect", "status ui logs metrics ports doctor"),
     (
         "Faults",
-        "kill stop start restart pause resume net disk faults heal repair",
+        "kill stop start restart pause resume net disk heal repair",
     ),
     ("Tests", "run verdict verify compare bench"),
     ("Other", "engine node completions"),

@@ -16,9 +16,9 @@ use clap::{ArgMatches, CommandFactory, Parser, Subcommand};
 use serde_json::json;
 
 use super::commands::{
-    bench, completions, consume, crash_test, disk, doctor, down, engine, env, faults, group, heal,
-    init, logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario,
-    schema, search, status, supervise, topic, try_schema, ui, up, verdict, verify,
+    bench, completions, consume, crash_test, disk, doctor, down, engine, env, group, heal, init,
+    logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario, schema,
+    search, status, supervise, topic, try_schema, ui, up, verdict, verify,
 };
 use super::output::environment;
 use super::output::outcome::{CommandResult, Outcome};
@@ -63,7 +63,7 @@ pub(super) enum Command {
     Logs(logs::Args),
     /// Kill nodes (SIGKILL)
     #[command(after_help = nodes::KILL.short, after_long_help = nodes::KILL.long)]
-    Kill(nodes::KillArgs),
+    Kill(nodes::TimedArgs),
     /// Stop nodes gracefully; `down` stops a cluster
     #[command(after_help = nodes::STOP.short, after_long_help = nodes::STOP.long)]
     Stop(nodes::TimedArgs),
@@ -79,12 +79,10 @@ pub(super) enum Command {
     /// Resume paused nodes
     #[command(after_help = nodes::RESUME.short, after_long_help = nodes::RESUME.long)]
     Resume(nodes::UntimedArgs),
-    /// Inject and heal network faults, between nodes or for clients
+    /// Inject network between nodes or for clients
     Net(net::Args),
-    /// Fill, damage or remove the disk of a node
+    /// Fill, damage or remove the disks of nodes
     Disk(disk::Args),
-    /// List active faults and when they end
-    Faults(faults::Args),
     /// End one fault, or all faults
     Heal(heal::Args),
     /// Print the environment variables that clients need
@@ -203,7 +201,7 @@ pub(super) fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Ls(args) => ls::run(printer, &args),
         Command::Ports(args) => ports::run(printer, &args),
         Command::Logs(args) => logs::run(printer, &args),
-        Command::Kill(args) => nodes::kill(printer, &args),
+        Command::Kill(args) => nodes::run_timed(printer, NodeAction::Kill, &args),
         Command::Stop(args) => nodes::run_timed(printer, NodeAction::Stop, &args),
         Command::Start(args) => nodes::run_untimed(printer, NodeAction::Start, &args),
         Command::Restart(args) => nodes::run_untimed(printer, NodeAction::Restart, &args),
@@ -212,7 +210,6 @@ pub(super) fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Net(args) => net::run(printer, &args),
         Command::Disk(args) => disk::run(printer, &args),
         Command::Heal(args) => heal::run(printer, &args),
-        Command::Faults(args) => faults::run(printer, &args),
         Command::Env(args) => env::run(printer, &args),
         Command::Run(args) => run::run(printer, &args),
         Command::Scenario(args) => scenario::run(printer, &args),

@@ -1,11 +1,12 @@
-//! `disk`: fills, slows, damages or removes the data directory of a node.
+//! `disk`: fills, slows, damages or removes the data directories of nodes.
 
 use std::time::Duration;
 
-use chronik_supervisor::{DiskFault, Fault, FileClass, Selector};
+use chronik_supervisor::{DiskFault, Fault, FileClass, NodeState, NodeView, Selector};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::parse_fault_duration;
+use crate::cli::context::faults::FaultTarget;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure};
 use crate::cli::output::printer::Printer;
@@ -14,9 +15,11 @@ use crate::cli::output::printer::Printer;
 #[command(
     after_help = "Example:\n  chronik-dev disk fill leader:orders/0 --for 10s",
     after_long_help = "\
+SEL selects the nodes, as `kill --help` explains. Each node gets a fault of its own.
+
 Exit codes:
   0  done
-  2  no such node, or more than one node is selected
+  2  no such node
   3  the fault had no effect
   5  the node is not in the state that the fault needs, or --accept-loss is missing
   6  no such cluster, or not running
@@ -54,24 +57,15 @@ enum DiskCommand {
     },
     /// Delete all data of a node that is down
     Lose(LossArgs),
-    /// Corrupt a file of a node that is down
+    /// Corrupt the write-ahead log of a node that is down
     ///
-    /// The command flips one bit of the file, and overwrites 4 KiB with zeros.
-    Damage {
-        #[command(flatten)]
-        loss: LossArgs,
-        /// The kind of file
-        #[arg(long, value_enum, default_value = "wal", value_name = "KIND")]
-        file: FileClass,
-        /// Seed for the choice of the damaged position [default: random]
-        #[arg(long, value_name = "N")]
-        seed: Option<u64>,
-    },
+    /// The command flips one bit at a random position, and overwrites 4 KiB with zeros.
+    Damage(LossArgs),
 }
 
 #[derive(Debug, clap::Args)]
 struct NodeArgs {
-    /// One node, such as 2
+    /// Nodes, such as 2, leader:orders/0 or all
     #[arg(value_name = "SEL")]
     select: Selector,
     #[command(flatten)]
@@ -94,7 +88,7 @@ struct LossArgs {
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     match &args.what {
         DiskCommand::Fill { target, lasting } => inject(
-            &target.cluster.choose(printer)?,
+            target.cluster.choose(printer)?,
             &target.select,
             DiskFault::Full,
             *lasting,
@@ -104,17 +98,17 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             delay,
             lasting,
         } => inject(
-            &target.cluster.choose(printer)?,
+            target.cluster.choose(printer)?,
             &target.select,
             DiskFault::Slow(*delay),
             *lasting,
         ),
         DiskCommand::Lose(loss) => destroy(loss, DiskFault::Loss),
-        DiskCommand::Damage { loss, file, seed } => destroy(
+        DiskCommand::Damage(loss) => destroy(
             loss,
             DiskFault::Damage {
-                class: *file,
-                seed: seed.unwrap_or_else(rand::random),
+                class: FileClass::Wal,
+                seed: rand::random(),
             },
         ),
     }
@@ -130,20 +124,24 @@ fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
         return Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
             .hint("add --accept-loss, or use a temporary cluster, which `up --ephemeral` starts"));
     }
-    inject(&cluster, &args.target.select, fault, None)
+    inject(cluster, &args.target.select, fault, None)
 }
 
+/// Injects one fault for each selected node.
 fn inject(
-    cluster: &Cluster,
+    cluster: Cluster,
     select: &Selector,
     fault: DiskFault,
     lasting: Option<Duration>,
 ) -> CommandResult {
+    let is_candidate = |node: &NodeView| match fault {
+        DiskFault::Full | DiskFault::Slow(_) => node.state == NodeState::Ready,
+        _ => node.pid.is_none(),
+    };
     block_on(async {
-        let [node] = cluster.nodes(&cluster.spec()?, Some(select)).await?[..] else {
-            return Err(Failure::usage(format!("{select} selects several nodes"))
-                .hint("run the command once for each node"));
-        };
-        cluster.inject(Fault::Disk(node, fault), lasting).await
+        let mut target = FaultTarget::connect(cluster).await?;
+        let nodes = target.select(select, is_candidate).await?;
+        let faults = nodes.into_iter().map(|node| Fault::Disk(node, fault));
+        target.inject(faults.collect(), lasting).await
     })
 }

@@ -9,7 +9,6 @@ pub(super) mod doctor;
 pub(super) mod down;
 pub(super) mod engine;
 pub(super) mod env;
-pub(super) mod faults;
 pub(super) mod group;
 pub(super) mod heal;
 pub(super) mod init;

@@ -47,13 +47,8 @@ pub(crate) struct Args {
     #[arg(long)]
     accept_loss: bool,
     /// Repair without the data of these nodes: their data is moved aside, and they start empty
-    #[arg(
-        long,
-        value_name = "NODE",
-        value_delimiter = ',',
-        requires = "accept_loss"
-    )]
-    without: Vec<NodeId>,
+    #[arg(long, value_name = "SEL", requires = "accept_loss")]
+    without: Option<Selector>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
 }
@@ -71,22 +66,26 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             args.cluster.choose(printer)?
         };
         let handle = cluster.connect().await?;
-        cluster.load_spec_requiring(Capability::Storage, "repair")?;
-        if !args.without.is_empty() {
-            refuse_while_down(&cluster, &handle, &args.without).await?;
-            refuse_during_faults(&cluster, &handle, &args.without).await?;
-            give_up(printer, &handle, &args.without).await?;
+        let spec = cluster.load_spec_requiring(Capability::Storage, "repair")?;
+        let without = match &args.without {
+            Some(selector) => cluster.nodes(&spec, Some(selector)).await?,
+            None => Vec::new(),
+        };
+        if !without.is_empty() {
+            refuse_while_down(&cluster, &handle, &without).await?;
+            refuse_during_faults(&cluster, &handle, &without).await?;
+            give_up(printer, &handle, &without).await?;
         }
         let reports = settled_reports(&handle).await?;
         let groups = reports.stuck_groups();
-        if groups.is_empty() && args.without.is_empty() {
+        if groups.is_empty() && without.is_empty() {
             return without_stuck_groups(&cluster, &handle, &reports).await;
         }
         if !args.accept_loss {
             return Ok(shown(&cluster, &groups, &reports));
         }
-        refuse_while_down(&cluster, &handle, &args.without).await?;
-        let reports = repair(&cluster, &handle, &args.without).await?;
+        refuse_while_down(&cluster, &handle, &without).await?;
+        let reports = repair(&cluster, &handle, &without).await?;
         Ok(repaired(&groups, &reports))
     })
 }
@@ -223,15 +222,17 @@ async fn refuse_during_faults(
         .nodes
         .iter()
         .find(|node| node.state == NodeState::Paused && !without.contains(&node.id));
-    let (obstacle, remedy) = match paused {
-        Some(node) => (
+    let (obstacle, remedy) = match (paused, status.lasting_link_fault()) {
+        (Some(node), _) => (
             format!("{} is paused", node.name),
             format!("resume {}", node.id.0),
         ),
-        None if status.has_lasting_link_fault() => {
-            ("the network has a fault".into(), "net heal".into())
-        }
-        None => return Ok(()),
+        // `heal` without an id would also start the excluded nodes.
+        (None, Some(fault)) => (
+            "the network has a fault".into(),
+            format!("heal {}", fault.id),
+        ),
+        (None, None) => return Ok(()),
     };
     let message =
         format!("{obstacle}, so the excluded nodes could not copy the records of the others");

@@ -179,7 +179,7 @@ pub(crate) async fn check(
         CheckError::Control(error) => error.into(),
         other => Failure::new(Exit::Unknown, "UNKNOWN", other.to_string()).hint(format!(
             "{} shows what is not healed",
-            cluster.command_line("faults")
+            cluster.command_line("status")
         )),
     })
 }

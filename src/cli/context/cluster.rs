@@ -1,22 +1,20 @@
 //! The `--cluster` option, and the exit codes of supervisor errors.
 
 use std::path::Path;
-use std::time::Duration;
 
-use chronik_model::{Capability, ClusterSpec, NodeId, show_duration};
+use chronik_client::BrokerProfile;
+use chronik_model::{Capability, ClusterSpec, NodeId};
 use chronik_project::{file_of, refuse_other_project};
 use chronik_supervisor::{
-    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Fault, InjectedFault,
-    Selector, UserDirs, find, leader_for, list, load_spec,
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Selector, UserDirs,
+    find, list, load_spec, select,
 };
-use serde_json::json;
 
 use super::project;
 use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{Exit, Failure};
 use crate::cli::output::printer::{Format, Printer};
-use crate::cli::output::render::format_count;
 
 const CLUSTER_VARIABLE: &str = "CHRONIK_CLUSTER";
 
@@ -214,30 +212,6 @@ impl Cluster {
         )
     }
 
-    /// Injects `fault` and returns a description of it to print. The fault ends after `duration` or, if that is `None`,
-    /// when it is healed. Fails if the cluster is not running, the fault cannot be applied to the cluster in its
-    /// current state, or it has no effect.
-    pub(crate) async fn inject(&self, fault: Fault, duration: Option<Duration>) -> CommandResult {
-        let handle = self.connect().await?;
-        let InjectedFault { id, proof, .. } = handle.inject(fault.clone(), duration).await?;
-        let heal = self.command_line(&format!("heal {id}"));
-        let text = match (duration, &proof) {
-            (_, Some(proof)) if fault.is_instant() => format!("{fault}: {proof}"),
-            (Some(duration), _) => format!("{fault} for {}", show_duration(duration)),
-            (None, _) => match request_count(&fault) {
-                Some(count) => {
-                    let requests = format_count(count.into(), "request");
-                    format!("{fault}: ends after {requests}, or with {heal}")
-                }
-                None => format!("{fault} until {heal}"),
-            },
-        };
-        let faults = handle.quick_status().await?.faults;
-        let data =
-            json!({ "id": id, "fault": fault.to_string(), "proof": proof, "faults": faults });
-        Ok(Outcome::new(data).with_text(text))
-    }
-
     /// Whether no supervisor runs the cluster.
     pub(crate) fn is_stopped(&self) -> bool {
         find(&user_dirs(), &self.name).is_none_or(|directory| !directory.is_locked())
@@ -269,8 +243,8 @@ impl Cluster {
     }
 
     /// Returns the nodes that `selector` names, or all nodes if it is `None`. Fails if the cluster does not have the
-    /// requested nodes. Selecting by role, such as `leader` or `follower`, also fails if the cluster is not running or
-    /// the leader is unknown.
+    /// requested nodes. Selecting by role, such as `controller` or `follower`, also fails if the cluster is not running or
+    /// no node has the role.
     pub(crate) async fn nodes(
         &self,
         spec: &ClusterSpec,
@@ -279,12 +253,12 @@ impl Cluster {
         let Some(selector) = selector else {
             return Ok(spec.node_ids().collect());
         };
-        let mut leader = None;
-        if selector.needs_leader() {
-            let status = self.connect().await?.status().await?;
-            leader = leader_for(selector, &status, spec).await;
+        if !selector.needs_role() {
+            return Ok(selector.choose(self.name.as_str(), spec.node_count(), None)?);
         }
-        Ok(selector.choose(self.name.as_str(), spec.node_count(), leader)?)
+        let status = self.connect().await?.quick_status().await?;
+        let selection = select(selector, &status, &BrokerProfile::of(spec), |_| true).await?;
+        Ok(selection.nodes)
     }
 
     /// Formats a `chronik-dev` command line that runs `subcommand` (including its arguments) on this cluster, to
@@ -334,13 +308,5 @@ impl From<ControlError> for Failure {
             .chain(advice.unwrap_or_default())
             .fold(failure, Self::hint);
         failure.with_details(error.details)
-    }
-}
-
-/// The number of requests after which `fault` ends by itself, if it has such a limit.
-fn request_count(fault: &Fault) -> Option<u32> {
-    match fault {
-        Fault::Client(fault) => fault.effect.filter()?.count,
-        _ => None,
     }
 }

@@ -123,9 +123,12 @@ impl ReadyCluster {
     }
 
     /// Returns the command's output for a ready cluster: the `READY` line and any warnings from the start. In text
-    /// format, also prints the URL of the cluster's browser page to stderr.
+    /// format, also prints the cluster's settings and the URL of its browser page to stderr.
     pub(crate) fn announce(self, printer: &Printer) -> Outcome {
         if printer.format == Format::Text {
+            if let Some(settings) = render::tables::settings(&self.status) {
+                printer.print_progress(settings);
+            }
             printer.print_progress(format!("browser page: {}", self.status.page_url()));
         }
         ready_outcome(&self.status).with_warnings(self.warnings)
@@ -171,7 +174,7 @@ pub(crate) fn ready_line(status: &ClusterStatus) -> String {
     // Another engine may have a leader that it does not show.
     let no_leader = status.engine.as_ref().map_or("none", |_| "unknown");
     format!(
-        "{} cluster={} nodes={} leader={} took={:.2}s bootstrap={}",
+        "{} cluster={} nodes={} controller={} took={:.2}s bootstrap={}",
         if has_majority(status) && status.is_set_up() {
             "READY"
         } else {

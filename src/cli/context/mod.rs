@@ -7,6 +7,7 @@ pub(super) mod container_options;
 pub(super) mod duration;
 pub(super) mod engine;
 pub(super) mod fault_names;
+pub(crate) mod faults;
 pub(super) mod full_disk;
 pub(super) mod launch;
 pub(super) mod log_position;

@@ -62,7 +62,7 @@ pub(crate) fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
         }
         Problem::Paused(node) => vec![command(&format!("resume {}", node.0))],
         Problem::StillRuns(node) => vec![command(&format!("kill {}", node.0))],
-        Problem::OtherFaults => vec![format!("{} lists the active faults", command("faults"))],
+        Problem::OtherFaults => vec![format!("{} lists the active faults", command("status"))],
         Problem::ActionTimeout => vec![command("status"), command("logs --errors")],
         Problem::NodeDied(node) => vec![command(&format!("logs {} --errors", node.0))],
         Problem::StartFailed(node) => vec![logs(&node.0)],
@@ -98,7 +98,7 @@ pub(crate) fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
             command("down"),
             command("up -d")
         )],
-        Problem::TooManyFaults | Problem::BrokenLink => vec![format!("{} ends all faults", command("net heal"))],
+        Problem::TooManyFaults | Problem::BrokenLink => vec![format!("{} ends all faults", command("heal"))],
         Problem::NoClientLinks => vec![client_links_hint(cluster)],
         Problem::NoRelays => vec!["restart the cluster without --direct".into()],
     }

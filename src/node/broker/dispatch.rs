@@ -44,7 +44,7 @@ const MAX_PLAUSIBLE_VERSION: i16 = 100;
 const DENIED_WITHOUT_ACKS: &str = "an append with acks=0 was denied";
 /// The reason for closing a connection. All clients then try another broker, whatever they have asked for.
 const UNCONFIRMED_ACLS_REASON: &str =
-    "the ACLs of this node may be out of date, because it reaches no metadata leader";
+    "the ACLs of this node may be out of date, because it reaches no controller";
 
 pub(super) struct Dispatcher {
     gate: SetupGate,

@@ -1,6 +1,6 @@
 //! Ensures that no node applies old ACLs after a change was acknowledged.
 //!
-//! A node applies its ACLs only within [`LEASE`] after the metadata leader has confirmed them. A change is acknowledged when
+//! A node applies its ACLs only within [`LEASE`] after the controller has confirmed them. A change is acknowledged when
 //! each node has applied it, or when that time has passed since the commit. By then, the lease of a node that has missed the
 //! change has ended. All nodes run on one machine, so they share a clock, which also runs while a node is paused.
 
@@ -11,7 +11,7 @@ use chronik_model::{GroupId, MetadataOutcome, NodeId, defaults};
 use futures::future::join_all;
 use tokio::time::timeout;
 
-use super::changes::{leader_timeout_error, unexpected_response};
+use super::changes::{proposal_error, unexpected_response};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster};
 use crate::metadata::Command;
@@ -31,7 +31,7 @@ impl Cluster {
     }
 
     /// Waits until this node's ACLs include every change that was acknowledged before this call. Returns `false` if the
-    /// metadata leader does not confirm that in time.
+    /// controller does not confirm that in time.
     pub(crate) async fn confirm_acls(&self) -> bool {
         if self.has_acl_lease() {
             return true;
@@ -47,13 +47,12 @@ impl Cluster {
         is_confirmed
     }
 
-    /// Commits a change of ACLs, and waits until no node can apply the earlier ones. Fails if no metadata leader responds in
+    /// Commits a change of ACLs, and waits until no node can apply the earlier ones. Fails if no controller responds in
     /// time. The change may then still take effect.
     pub(crate) async fn change_acls(&self, command: &Command) -> Result<(), ApiError> {
         let deadline = tokio::time::Instant::now() + COMMIT_TIMEOUT;
         let outcome = self.propose(command, deadline).await;
-        let MetadataOutcome::ConfigsAltered { index } = outcome.map_err(leader_timeout_error)?
-        else {
+        let MetadataOutcome::ConfigsAltered { index } = outcome.map_err(proposal_error)? else {
             return Err(unexpected_response());
         };
         let nodes = self.spec.node_ids().into_iter();

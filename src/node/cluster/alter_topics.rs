@@ -8,7 +8,7 @@ use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use super::changes::{CreateMode, leader_timeout_error, too_many_partitions, unexpected_response};
+use super::changes::{CreateMode, proposal_error, too_many_partitions, unexpected_response};
 use super::topic_update::TopicUpdate;
 use super::{ApiError, Cluster};
 use crate::metadata::{Command, ConfigChange, PartitionImage, TopicImage};
@@ -28,7 +28,7 @@ pub(crate) struct NewPartitions {
 
 impl Cluster {
     /// Changes a topic's configs. Returns when every live node uses the new ones. Fails if the topic
-    /// was deleted or the metadata leader does not respond in time.
+    /// was deleted or the controller does not respond in time.
     pub(crate) async fn alter_configs(
         &self,
         topic: TopicId,
@@ -39,7 +39,7 @@ impl Cluster {
         match self
             .propose(&command, deadline)
             .await
-            .map_err(leader_timeout_error)?
+            .map_err(proposal_error)?
         {
             MetadataOutcome::ConfigsAltered { index } => {
                 let update = TopicUpdate {
@@ -57,11 +57,11 @@ impl Cluster {
     }
 
     /// Commits a command that cannot be rejected, such as a change of a broker's configs. Other nodes may apply it
-    /// after this call returns. Fails if no metadata leader responds in time.
+    /// after this call returns. Fails if no controller responds in time.
     pub(crate) async fn commit_command(&self, command: Command) -> Result<(), ApiError> {
         let deadline = Instant::now() + ALTER_TIMEOUT;
         let altered = self.propose(&command, deadline).await;
-        altered.map(drop).map_err(leader_timeout_error)
+        altered.map(drop).map_err(proposal_error)
     }
 
     /// Adds partitions to topics, and waits until every live node knows their leaders. With `CreateMode::ValidateOnly`,
@@ -102,7 +102,7 @@ impl Cluster {
         let outcome = self
             .propose(&command, deadline)
             .await
-            .map_err(leader_timeout_error)?;
+            .map_err(proposal_error)?;
         check_added(count, &outcome)?;
         let first = first as u32;
         let update = TopicUpdate {

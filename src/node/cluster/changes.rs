@@ -1,9 +1,10 @@
 //! Changes metadata: creates and deletes topics, and allocates producer ids.
 //!
-//! This node prepares a change and the metadata leader proposes it. A topic counts as created when
+//! This node prepares a change and the controller proposes it. A topic counts as created when
 //! every live node knows the leaders of its partitions.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use crate::metadata::{
 };
 use crate::raft::{ApplyResult, WriteError};
 
-/// Timeout of a request to the metadata leader.
+/// Timeout of a request to the controller.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
@@ -42,7 +43,7 @@ impl Cluster {
         timeout: Duration,
         mode: CreateMode,
     ) -> Vec<Result<Arc<TopicImage>, ApiError>> {
-        // Without a metadata leader, the proposals below wait for one.
+        // Without a controller, the proposals below wait for one.
         let _is_current = self.confirm_metadata().await;
         self.wait_until_closed(|old| topics.iter().any(|new| new.name == old.name))
             .await;
@@ -72,7 +73,7 @@ impl Cluster {
             let outcome = self
                 .propose(&command, deadline)
                 .await
-                .map_err(leader_timeout_error)?;
+                .map_err(proposal_error)?;
             check_created(&topic, &outcome)?;
             let update = TopicUpdate {
                 topic: topic.id,
@@ -96,7 +97,7 @@ impl Cluster {
 
     async fn delete_topic(&self, id: TopicId, deadline: Instant) -> Result<(), ApiError> {
         let outcome = self.propose(&Command::DeleteTopic { id }, deadline).await;
-        let result = match outcome.map_err(leader_timeout_error)? {
+        let result = match outcome.map_err(proposal_error)? {
             MetadataOutcome::Done => Ok(()),
             _ => Err(ApiError::new(
                 ResponseError::UnknownTopicId,
@@ -145,7 +146,7 @@ impl Cluster {
 
     /// Waits until this node has applied all metadata changes that were committed before the call
     /// (ReadIndex). Request handlers call it so that their responses include changes made through
-    /// other nodes. Fails if no metadata leader responds in time.
+    /// other nodes. Fails if no controller responds in time.
     pub(crate) async fn read_barrier(&self) -> Result<(), ResponseError> {
         let index = self.metadata_read_index().await?;
         self.wait_until_applied(index).await
@@ -162,7 +163,7 @@ impl Cluster {
         }
     }
 
-    /// The metadata leader's commit index, confirmed by a majority. Fails if no leader is known or it
+    /// The controller's commit index, confirmed by a majority. Fails if no leader is known or it
     /// cannot confirm its leadership in time.
     pub(crate) async fn metadata_read_index(&self) -> Result<u64, ResponseError> {
         let leader = self.controller().ok_or(ResponseError::RequestTimedOut)?;
@@ -188,11 +189,12 @@ impl Cluster {
         index.map_err(|_| ResponseError::RequestTimedOut)
     }
 
-    /// Sends a metadata change to the metadata leader, and returns its outcome once it is committed. Retries only if
+    /// Sends a metadata change to the controller, and returns its outcome once it is committed. Retries only if
     /// the failed attempt certainly did not store the change.
     ///
     /// Fails with `RequestTimedOut` if `deadline` passes or an attempt's result is unknown. The change may then still
-    /// take effect.
+    /// take effect. Fails with `NotController` if this node is cut off from the majority, and has stored nothing. A
+    /// client then asks another broker.
     pub(crate) async fn propose(
         &self,
         command: &Command,
@@ -200,6 +202,7 @@ impl Cluster {
     ) -> Result<MetadataOutcome, ResponseError> {
         let call = Propose(serde_json::to_string(command).expect("a command is plain data"));
         let mut leaders = self.watch_leaders();
+        let mut cut_off = pin!(self.wait_until_cut_off(self.spec.node));
         loop {
             leaders.mark_unchanged();
             match self.propose_once(&call, deadline).await {
@@ -209,7 +212,10 @@ impl Cluster {
                     // This node may not know the new leader yet. Retry when a leader changes, but
                     // after 20 ms at the latest.
                     let pause = (Instant::now() + Duration::from_millis(20)).min(deadline);
-                    drop(tokio::time::timeout_at(pause, leaders.changed()).await);
+                    tokio::select! {
+                        _ = tokio::time::timeout_at(pause, leaders.changed()) => {}
+                        () = &mut cut_off => return Err(ResponseError::NotController),
+                    }
                 }
             }
             if Instant::now() >= deadline {
@@ -224,6 +230,18 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<MetadataOutcome, ProposeFailure> {
         let leader = self.controller().ok_or(ProposeFailure::NotStored)?;
+        tokio::select! {
+            proposed = self.propose_at(leader, call, deadline) => proposed,
+            () = self.wait_until_cut_off(leader) => Err(ProposeFailure::Unknown),
+        }
+    }
+
+    async fn propose_at(
+        &self,
+        leader: NodeId,
+        call: &Propose,
+        deadline: Instant,
+    ) -> Result<MetadataOutcome, ProposeFailure> {
         if leader == self.spec.node {
             // A client may set a timeout of 0, and still expects the change.
             let deadline = deadline.max(Instant::now() + defaults::TICK_EVERY);
@@ -385,9 +403,12 @@ impl ApiError {
     }
 }
 
-/// Builds an error with `code` whose message says that the metadata leader did not answer in time.
-pub(super) fn leader_timeout_error(code: ResponseError) -> ApiError {
-    let message = "the metadata leader did not answer in time; try again";
+/// Explains an error of [`Cluster::propose`] to the client.
+pub(super) fn proposal_error(code: ResponseError) -> ApiError {
+    let message = match code {
+        ResponseError::NotController => "this broker reaches no majority of the brokers",
+        _ => "the controller did not answer in time; try again",
+    };
     ApiError::new(code, message)
 }
 
@@ -422,6 +443,6 @@ pub(crate) fn too_many_partitions(
 
 /// Builds the `UnknownServerError` to return when a response from the metadata Raft group does not match the request.
 pub(super) fn unexpected_response() -> ApiError {
-    let message = "unexpected response from the metadata leader";
+    let message = "unexpected response from the controller";
     ApiError::new(ResponseError::UnknownServerError, message)
 }

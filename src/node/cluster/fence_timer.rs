@@ -1,4 +1,4 @@
-//! Decides when a node has been without the metadata leader for too long. It reads no clock.
+//! Decides when a node has been without the controller for too long. It reads no clock.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,7 @@ impl FenceTimer {
         has_expired
     }
 
-    /// Notes a tick at which the node seems to reach the metadata leader.
+    /// Notes a tick at which the node seems to reach the controller.
     pub(super) fn on_tick_with_contact(&mut self, now: Instant) {
         if !self.is_tick_late(now) {
             self.deadline = now + FENCE_AFTER;
@@ -45,7 +45,7 @@ impl FenceTimer {
         self.on_tick(now);
     }
 
-    /// Notes that the metadata leader has confirmed this node's metadata, in response to a request from `asked_at`.
+    /// Notes that the controller has confirmed this node's metadata, in response to a request from `asked_at`.
     pub(super) fn on_confirmation(&mut self, asked_at: Instant) {
         self.deadline = self.deadline.max(asked_at + FENCE_AFTER);
     }

@@ -1,8 +1,8 @@
 //! Runs the periodic maintenance of a node.
 //!
 //! Once per `defaults::TICK_EVERY`, the maintenance task sends a tick to all replicas, repeats this
-//! node's leader announcements, and, on the metadata leader, replaces nodes that have not
-//! initialized their new Raft groups in time. When this node becomes the metadata leader, it
+//! node's leader announcements, and, on the controller, replaces nodes that have not
+//! initialized their new Raft groups in time. When this node becomes the controller, it
 //! announces that to all nodes. A peer that connects again receives all leader announcements of
 //! this node. An idle node skips most of this work.
 
@@ -43,7 +43,7 @@ pub(crate) async fn purge_metadata_log(cluster: Cluster) {
 /// Runs this node's periodic work until shutdown. Once per second, announces Raft leaders to the peers, and increments
 /// `ticks` to trigger the replicas' periodic work.
 ///
-/// Also announces this node when it becomes the metadata leader, once it has committed the no-op entry that starts its
+/// Also announces this node when it becomes the controller, once it has committed the no-op entry that starts its
 /// term. `noop_term` holds the term of the latest committed no-op entry.
 pub(crate) async fn run_node_maintenance(
     cluster: Cluster,

@@ -1,4 +1,4 @@
-//! Keeps each node in contact with the metadata leader, and fences a node that has lost it.
+//! Keeps each node in contact with the controller, and fences a node that has lost it.
 //!
 //! With old metadata, a node would accept records for a deleted topic, or commit offsets for it. So it takes
 //! no appends until it has caught up again; see `NodeContext::is_metadata_current`.
@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
-use chronik_model::{GroupId, NodeId, defaults};
+use chronik_model::{GroupId, NodeId, Voters, defaults};
 use futures::stream::{FuturesUnordered, StreamExt};
-use tokio::time::timeout_at;
+use tokio::time::{timeout, timeout_at};
 
 use super::requests::ForwardReadIndex;
 use super::space::hand_over_partitions;
@@ -20,16 +20,19 @@ use crate::link::PeerTable;
 use crate::metadata::{DeletedTopic, PartitionImage, TopicImage};
 use crate::raft::ReplicaNodes;
 
-/// The metadata leader hands over to a node that has reached more nodes at this many ticks in a row. A
+/// The controller hands over to a node that has reached more nodes at this many ticks in a row. A
 /// node that starts reaches its peers at slightly different times.
 const TRANSFER_AFTER_TICKS: u32 = 2;
 /// A fenced node hands its partitions over after this many ticks. A short fence ends earlier.
 const HAND_OVER_AFTER_TICKS: u32 = 2;
+/// A change of metadata fails when its node has been cut off for this long, whatever the client's timeout is. On a busy
+/// machine, a node can miss the pings of its peers for a moment.
+const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks every second, until shutdown, that this node can reach the metadata leader. A node that loses contact may
+/// Checks every second, until shutdown, that this node can reach the controller. A node that loses contact may
 /// have stale metadata, so it rejects appends and transfers its partition leaderships.
 ///
-/// If this node is itself the metadata leader and a peer can reach more nodes, transfers the metadata leadership to
+/// If this node is itself the controller and a peer can reach more nodes, transfers that role to
 /// that peer.
 pub(crate) async fn run_metadata_contact(cluster: Cluster) {
     tokio::join!(fence(&cluster), hand_over(&cluster));
@@ -59,7 +62,7 @@ async fn fence(cluster: &Cluster) {
     }
 }
 
-/// Asks the metadata leader at once, because the pings are from before the pause, and the next tick may come too late.
+/// Asks the controller at once, because the pings are from before the pause, and the next tick may come too late.
 async fn confirm_after_pause(cluster: &Cluster) {
     let asked_at = Instant::now();
     let deadline = cluster.lock_fence_timer().deadline();
@@ -171,6 +174,21 @@ impl Cluster {
         self.fence_timer.lock().expect("no holder panics")
     }
 
+    /// Returns when this node has been cut off from `node`, or from the majority, for [`CUT_OFF_TIMEOUT`] without a break.
+    pub(super) async fn wait_until_cut_off(&self, node: NodeId) {
+        let me = self.spec.node;
+        let voters = Voters::uniform(&self.spec.node_ids());
+        let has_contact =
+            |peers: &PeerTable| peers.reaches(me, node) && peers.reaches_majority(me, &voters);
+        let mut peers = self.context.peers.clone();
+        while peers.wait_for(|peers| !has_contact(peers)).await.is_ok() {
+            let contact = timeout(CUT_OFF_TIMEOUT, peers.wait_for(has_contact));
+            if !contact.await.is_ok_and(|waited| waited.is_ok()) {
+                return;
+            }
+        }
+    }
+
     fn reaches_controller(&self) -> bool {
         let reaches = |leader| self.context.peers.borrow().reaches(self.spec.node, leader);
         self.controller().is_some_and(reaches)
@@ -183,7 +201,7 @@ impl Cluster {
     }
 
     /// Waits until this node has applied all committed metadata. Returns `false` if the wait fails or times out, or if
-    /// the metadata leader is unknown or unreachable.
+    /// the controller is unknown or unreachable.
     pub(crate) async fn confirm_metadata(&self) -> bool {
         let Some(leader) = self.controller() else {
             return false;
@@ -193,7 +211,7 @@ impl Cluster {
             .is_some()
     }
 
-    /// Waits until this node has applied all committed metadata. Use this when the metadata leader is not directly
+    /// Waits until this node has applied all committed metadata. Use this when the controller is not directly
     /// reachable: a peer forwards the request for the leader's commit index. Returns `false` if no peer can forward it,
     /// or if the request or the wait fails.
     pub(crate) async fn confirm_metadata_through_peer(&self) -> bool {
@@ -214,7 +232,7 @@ impl Cluster {
         self.reaches_node_majority() && self.confirm_metadata_within(defaults::TICK_EVERY).await
     }
 
-    /// The read index for a peer that does not reach the metadata leader. `None` if this node cannot
+    /// The read index for a peer that does not reach the controller. `None` if this node cannot
     /// get one either.
     pub(super) async fn forward_read_index(&self) -> Option<u64> {
         self.while_reaching(self.controller()?, self.metadata_read_index())
@@ -223,7 +241,7 @@ impl Cluster {
 
     /// Waits until this node has applied all committed metadata. Returns `false` if the wait times out or the node
     /// shuts down. `timeout` is raised to at least [`defaults::TICK_EVERY`], so that even a zero timeout leaves time to
-    /// ask the metadata leader.
+    /// ask the controller.
     pub(crate) async fn confirm_metadata_within(&self, timeout: Duration) -> bool {
         let mut leaders = self.watch_leaders();
         let mut ticks = self.context.ticks.clone();

@@ -1,7 +1,7 @@
 //! The broker's view of the cluster: metadata, leaders, and the partitions on this node.
 //!
 //! Reads use local state and do not wait for a quorum; only [`Cluster::read_barrier`] does. Changes
-//! of metadata are sent to the metadata leader.
+//! of metadata are sent to the controller.
 
 mod acl_lease;
 mod alter_topics;

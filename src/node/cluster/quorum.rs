@@ -10,7 +10,7 @@ use super::Cluster;
 use super::requests::DescribeQuorum;
 use crate::now_ms;
 
-/// Timeout of a request to the metadata leader.
+/// Timeout of a request to the controller.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All ends and the high watermark are exclusive: the index of the next entry.

@@ -194,7 +194,7 @@ struct LastReport {
 }
 
 impl LastReport {
-    /// Reports the links, the metadata leader and the applied index to the parent process, each
+    /// Reports the links, the controller and the applied index to the parent process, each
     /// only if it has changed.
     fn update(&mut self, cluster: &Cluster) {
         let linked = cluster.connected_peers();
@@ -230,8 +230,8 @@ impl Cluster {
             .collect()
     }
 
-    /// The nodes or the metadata leader that this node waits for. `None` once it reaches a majority
-    /// of the nodes and knows a metadata leader.
+    /// The nodes or the controller that this node waits for. `None` once it reaches a majority
+    /// of the nodes and knows a controller.
     ///
     /// A peer counts as reached only if pings arrive in both directions: an open connection may
     /// carry no data, or data in one direction only.
@@ -262,7 +262,7 @@ impl Cluster {
                 "the metadata log of {}: this node lost entries",
                 names(voters)
             )),
-            None => Readiness::NotReady("a metadata leader".to_owned()),
+            None => Readiness::NotReady("a controller".to_owned()),
         })
     }
 }

@@ -29,7 +29,7 @@ impl PeerCall for Propose {
     type Response = Result<MetadataOutcome, ProposeFailure>;
 }
 
-/// Asks the metadata leader for its confirmed commit index. `raft::handle_request` answers.
+/// Asks the controller for its confirmed commit index. `raft::handle_request` answers.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ReadIndex;
 
@@ -83,7 +83,7 @@ impl PeerCall for CanLead {
     type Response = bool;
 }
 
-/// Asks the metadata leader for the log ends of all voters.
+/// Asks the controller for the log ends of all voters.
 #[derive(Serialize, Deserialize)]
 pub(super) struct DescribeQuorum;
 
@@ -111,7 +111,7 @@ impl PeerCall for TopicUpdate {
 /// response.
 ///
 /// Fails if this node is still starting (`cluster` is `None`), the request is malformed, or the method itself fails.
-/// For example, a method that needs the metadata leader fails on any other node.
+/// For example, a method that needs the controller fails on any other node.
 pub(crate) async fn handle_request(
     cluster: Option<Cluster>,
     from: NodeId,

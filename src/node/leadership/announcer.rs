@@ -78,7 +78,7 @@ impl Announcer {
         }
     }
 
-    /// Announces this node as the metadata leader if it leads and has committed the no-op entry that starts its term.
+    /// Announces this node as the controller if it leads and has committed the no-op entry that starts its term.
     /// Otherwise withdraws the announcement. `noop_term` is the term of the latest committed no-op entry.
     ///
     /// The announced in-sync replicas are the voters that are up according to `peers`.

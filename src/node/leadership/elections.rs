@@ -56,7 +56,7 @@ pub(crate) struct ElectionTriggers {
 /// down.
 ///
 /// `delay` (the setting `election.delay.ms`) postpones the elections of partition leaders. It does not apply to the
-/// metadata leader.
+/// controller.
 pub(crate) async fn run_elections(
     gossip: GossipSender,
     groups: RaftGroups,
@@ -115,7 +115,7 @@ pub(crate) async fn run_elections(
 }
 
 struct ElectionTask {
-    /// The setting `election.delay.ms`. It applies to partitions only: without a metadata leader all nodes would be
+    /// The setting `election.delay.ms`. It applies to partitions only: without a controller all nodes would be
     /// fenced, whereas the brokers of Apache Kafka go on.
     delay: Duration,
     gossip: GossipSender,

@@ -1,7 +1,7 @@
 //! Replaces the initializers of new partitions that have no leader yet.
 //!
 //! For each new partition, metadata names the node that has to initialize the Raft group. If that
-//! node fails before it does so, the metadata leader has to name another node.
+//! node fails before it does so, the controller has to name another node.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

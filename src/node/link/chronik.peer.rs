@@ -150,7 +150,7 @@ pub enum PeerMethod {
     ReadIndex = 5,
     /// Leader announcements and log ends; sent one-way.
     Gossip = 6,
-    /// Forwards a metadata change to the metadata leader.
+    /// Forwards a metadata change to the controller.
     Propose = 7,
     /// Asks for the terms and log ends of a replica's groups, after the replica may have lost entries.
     /// Leaders also send it all their entries again.
@@ -160,7 +160,7 @@ pub enum PeerMethod {
     /// Asks whether the receiving node can take over partitions: it has disk space for records, and
     /// none of its replicas is recovering.
     CanLead = 11,
-    /// Asks the metadata leader for the log ends of all voters.
+    /// Asks the controller for the log ends of all voters.
     Quorum = 12,
     /// Asks the leader of a partition to hand over to the preferred leader.
     Elect = 13,
@@ -169,7 +169,7 @@ pub enum PeerMethod {
     /// Asks for the compacted segments of a replica, which belong to its snapshot. Sent on the bulk
     /// connection.
     Compacted = 15,
-    /// Asks the receiving node to get a read index from the metadata leader, which the sender does not reach.
+    /// Asks the receiving node to get a read index from the controller, which the sender does not reach.
     ForwardReadIndex = 16,
     /// The id of a node that the sender does not reach (8 bytes), and a request of the method BROKER for it.
     ForwardBroker = 17,

@@ -127,19 +127,19 @@ impl Nemesis {
     }
 
     /// Sends SIGKILL to all `nodes` at once, and returns the number that identifies this fault. If a killed node was
-    /// the metadata leader, waits for a new leader. Fails if the nodes cannot be killed.
+    /// the controller, waits for a new leader. Fails if the nodes cannot be killed.
     pub async fn kill(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Kill, nodes).await
     }
 
     /// Sends SIGTERM to all `nodes` at the same moment, and returns the number that identifies this fault. If one of
-    /// them is the metadata leader, waits for a new leader. Fails if a node is already down, or its stop cannot be
+    /// them is the controller, waits for a new leader. Fails if a node is already down, or its stop cannot be
     /// confirmed.
     pub async fn stop(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
         self.signal(ProcessFault::Stop, nodes).await
     }
 
-    /// Pauses all `nodes` at once with SIGSTOP, and returns the id of this fault. If they include the metadata leader
+    /// Pauses all `nodes` at once with SIGSTOP, and returns the id of this fault. If they include the controller
     /// and a majority keeps running, waits for a new leader. Fails if a node cannot be paused, for example because it
     /// is not running.
     pub async fn pause(&mut self, nodes: &[NodeId]) -> Result<FaultNumber, ScenarioError> {
@@ -213,8 +213,7 @@ impl Nemesis {
         b: NodeId,
         delay: Duration,
     ) -> Result<FaultNumber, ScenarioError> {
-        self.inject(Fault::Link(LinkFault::Slow { a, b, delay }))
-            .await
+        self.inject(Fault::Link(LinkFault::slow(a, b, delay))).await
     }
 
     /// Simulates a power loss on nodes that were already killed: at their next start, they drop or damage random
@@ -426,7 +425,7 @@ impl Nemesis {
 impl From<ProcessFault> for FaultKind {
     fn from(fault: ProcessFault) -> Self {
         match fault {
-            ProcessFault::Kill | ProcessFault::Signal(_) => Self::Kill,
+            ProcessFault::Kill => Self::Kill,
             ProcessFault::Stop => Self::Stop,
             ProcessFault::Pause => Self::Pause,
         }

@@ -30,7 +30,7 @@ impl KnownDefects {
 }
 
 impl ScenarioRun {
-    /// Waits until a new cluster is usable: its nodes list all brokers, agree on the metadata leader, serve metrics,
+    /// Waits until a new cluster is usable: its nodes list all brokers, agree on the controller, serve metrics,
     /// and replicate a record in a temporary topic.
     ///
     /// If one of these waits times out, records a failed check in the history and continues. Fails on any other error,

@@ -59,8 +59,8 @@ impl Supervisor {
         }
     }
 
-    /// Kills, signals, stops, starts, pauses or resumes the process of node `id`. Does nothing if the node is already
-    /// in the requested state. Fails if the signal number is unknown, or the node cannot be started.
+    /// Kills, stops, starts, pauses or resumes the process of node `id`. Does nothing if the node is already
+    /// in the requested state. Fails if the node cannot be started.
     ///
     /// Panics on [`NodeAction::Restart`], which the caller must split into a stop and a start.
     pub(crate) fn apply_action(
@@ -71,13 +71,6 @@ impl Supervisor {
         let node = &mut self.nodes[id.position()];
         match action {
             NodeAction::Kill => node.kill(),
-            NodeAction::Signal(number) => {
-                let invalid = |error| ControlError::from_error(ControlErrorCode::Usage, &error);
-                node.signal(Signal::try_from(number).map_err(invalid)?);
-                if action.ends_process() {
-                    node.expect_exit(node.kill_at());
-                }
-            }
             NodeAction::Stop => {
                 let engine = &self.spec.engine;
                 let signal = engine

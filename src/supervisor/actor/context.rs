@@ -40,6 +40,11 @@ impl ControlContext {
         status
     }
 
+    /// The longest time that the cluster may need to move a role to another node.
+    pub(crate) fn failover_timeout(&self) -> Duration {
+        self.engine.max_stall() + self.election_delay
+    }
+
     /// Sends a command to the supervisor's event loop, and waits until it is handled. Fails if the command
     /// fails, or the loop has ended.
     pub(crate) async fn command(&self, command: Command) -> Result<(), ControlError> {

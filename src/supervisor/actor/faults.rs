@@ -174,7 +174,7 @@ impl Supervisor {
         }
     }
 
-    /// Removes any kill, signal, stop or pause of `node` from the list of active faults. Does not start or resume the
+    /// Removes any kill, stop or pause of `node` from the list of active faults. Does not start or resume the
     /// node.
     pub(crate) fn remove_process_fault(&mut self, node: NodeId) {
         self.remove_faults(|active| matches!(active.fault, Fault::Process(hit, _) if hit == node));

@@ -38,6 +38,7 @@ use super::process::event::{NodeEvent, NodeProcessId, ProcessEvent};
 use super::process::spawn::Spawner;
 use super::relay::kafka::ClientRelays;
 use super::relay::peers::Relays;
+use super::startup::changed_settings::changed_settings;
 use super::startup::prepare::PreparedCluster;
 use super::state_dir::{ClaimedDir, DirectoryError};
 
@@ -93,6 +94,8 @@ pub enum SupervisorExit {
 
 pub(crate) struct Supervisor {
     spec: ClusterSpec,
+    /// See [`ClusterStatus::settings`].
+    changed_settings: Vec<String>,
     claimed: ClaimedDir,
     _lease: PortLease,
     relays: Option<Relays>,
@@ -116,7 +119,7 @@ pub(crate) struct Supervisor {
     phases: Vec<CompletedPhase>,
     /// Time from the start until the cluster was ready. `None` if it has not been ready yet.
     took: Option<Duration>,
-    /// The metadata leader and its term.
+    /// The controller and its term.
     leader: Option<(NodeId, u64)>,
     tasks: JoinSet<()>,
     events: mpsc::Sender<Event>,
@@ -148,7 +151,9 @@ impl Supervisor {
             )
         };
         let (events, inbox) = mpsc::channel(MAX_EVENTS);
+        let is_chosen = prepared.claimed.is_elsewhere() && !spec.ephemeral;
         let mut supervisor = Self {
+            changed_settings: changed_settings(&spec, is_chosen.then(|| dir.path())),
             nodes: spec.node_ids().map(entry).collect(),
             project: None,
             apply_project,
@@ -354,6 +359,7 @@ impl Supervisor {
                 .filter(|_| !is_own)
                 .map(String::from),
             storage_sync: is_own.then(|| self.spec.settings.sync_mode().name().into()),
+            settings: self.changed_settings.clone(),
             leader: leader.map(|leader| leader.to_string()),
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),

@@ -170,7 +170,7 @@ impl NodeEntry {
 
     /// Marks the next exit of this node's process as requested, so that it does not count as a crash. If `kill_at` is
     /// set, the process is killed if it still runs at that time.
-    pub(super) fn expect_exit(&mut self, kill_at: Option<Instant>) {
+    fn expect_exit(&mut self, kill_at: Option<Instant>) {
         if let Some(process) = &mut self.process {
             process.stopping = true;
             process.kill_at = kill_at;
@@ -184,7 +184,7 @@ impl NodeEntry {
         }
     }
 
-    /// The node as `status` shows it. `leader` is the metadata leader, if known, and determines the node's role.
+    /// The node as `status` shows it. `leader` is the controller, if known, and determines the node's role.
     pub(super) fn view(&self, leader: Option<NodeId>) -> NodeView {
         let state = self.state();
         let leader = leader.filter(|_| state.can_answer());

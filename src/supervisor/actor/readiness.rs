@@ -182,7 +182,7 @@ impl Supervisor {
         self.emit(ClusterEvent::Ready { status });
     }
 
-    /// Updates the metadata leader: the one with the highest term that a running node reports, or
+    /// Updates the controller: the one with the highest term that a running node reports, or
     /// without terms the one that they agree on.
     fn update_leader(&mut self) {
         let can_answer = |node: &NodeEntry| node.state().can_answer();

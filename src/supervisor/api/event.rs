@@ -26,9 +26,9 @@ pub enum StartPhase {
     /// Each awaited node is connected with a majority. With `--wait all`, a cluster that has never
     /// been ready needs connections between all nodes.
     Linked,
-    /// The awaited nodes agree on a metadata leader.
+    /// The awaited nodes agree on a controller.
     Led,
-    /// The awaited nodes have applied a committed no-op of the metadata leader's term.
+    /// The awaited nodes have applied a committed no-op of the controller's term.
     Applied,
     /// Each awaited node lists all awaited brokers in its Metadata response.
     Brokers,

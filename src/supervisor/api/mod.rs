@@ -9,6 +9,7 @@ mod launch_request;
 mod log_tail;
 mod project;
 mod request;
+mod role;
 mod selector;
 mod status;
 pub mod traffic;
@@ -27,8 +28,9 @@ pub use log_tail::{escape, is_error, last_line};
 pub use project::{ProjectDocument, SetupStatus};
 pub(crate) use request::{ActionRequest, Command, Request, Response};
 pub use request::{ActionResult, NodeAction};
-pub use selector::Selector;
+pub use role::{Reaction, Role, RoleHolder, RoleMove};
 pub(crate) use selector::SelectorContext;
+pub use selector::{BadSelector, Selector};
 pub use status::{
     ActiveFault, ClusterState, ClusterStatus, CompletedPhase, NodePartitionStats, NodeState,
     NodeView, ReachedLimit, RecentRefusal,

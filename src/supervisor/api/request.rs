@@ -4,12 +4,12 @@ use std::fmt;
 use std::time::Duration;
 
 use chronik_model::NodeId;
-use nix::sys::signal::Signal;
 use serde::{Deserialize, Serialize};
 
 use super::error::ControlError;
 use super::fault::{Fault, FaultId, HealScope, InjectedFault, ProcessFault};
 use super::project::ProjectDocument;
+use super::role::RoleHolder;
 use super::selector::Selector;
 
 /// An action on the process of a node.
@@ -18,8 +18,6 @@ use super::selector::Selector;
 pub enum NodeAction {
     /// SIGKILL.
     Kill,
-    /// `kill` with the number of another signal.
-    Signal(i32),
     /// SIGTERM: the node transfers its leaderships and exits. After the grace period it is killed.
     Stop,
     Start,
@@ -33,31 +31,19 @@ pub enum NodeAction {
 
 impl NodeAction {
     /// The fault that this action injects by leaving a node down or paused. `None` for a start, restart or resume,
-    /// which leave the node running. A [`Self::Signal`] counts as a fault only if it ends the process.
+    /// which leave the node running.
     pub fn fault(self) -> Option<ProcessFault> {
         match self {
             Self::Kill => Some(ProcessFault::Kill),
-            Self::Signal(number) => self.ends_process().then_some(ProcessFault::Signal(number)),
             Self::Stop => Some(ProcessFault::Stop),
             Self::Pause => Some(ProcessFault::Pause),
             Self::Start | Self::Restart | Self::Resume => None,
         }
     }
 
-    /// Whether the action makes the node's current process exit. True for a kill, a stop, a restart and a fatal signal.
+    /// Whether the action makes the node's current process exit.
     pub fn ends_process(self) -> bool {
-        use Signal::{
-            SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
-        };
-        // These signals do not end a node: it ignores them, or is paused until SIGCONT.
-        const HARMLESS: [Signal; 9] = [
-            SIGCHLD, SIGCONT, SIGPIPE, SIGSTOP, SIGTSTP, SIGTTIN, SIGTTOU, SIGURG, SIGWINCH,
-        ];
-        match self {
-            Self::Kill | Self::Stop | Self::Restart => true,
-            Self::Signal(number) => HARMLESS.iter().all(|signal| *signal as i32 != number),
-            Self::Start | Self::Pause | Self::Resume => false,
-        }
+        matches!(self, Self::Kill | Self::Stop | Self::Restart)
     }
 }
 
@@ -65,7 +51,7 @@ impl fmt::Display for NodeAction {
     /// The name of the command.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Kill | Self::Signal(_) => "kill",
+            Self::Kill => "kill",
             Self::Stop => "stop",
             Self::Start => "start",
             Self::Restart => "restart",
@@ -90,9 +76,9 @@ pub struct ActionResult {
     pub faults: Vec<InjectedFault>,
     /// Milliseconds until the nodes were in the requested state: exited, paused or ready.
     pub took_ms: f64,
-    /// The previous leader of the metadata group, or of the partition in the selector.
+    /// The node that had the role of [`Selector::role`] before the action.
     pub old_leader: Option<String>,
-    /// The leader of the metadata group, or of the partition in the selector, after the action.
+    /// The node that has that role after the action.
     pub new_leader: Option<String>,
     /// Milliseconds from the start of the action until another node reported a new leader. `None`
     /// if the leader was not affected, or if no new one was reported in time.
@@ -124,11 +110,14 @@ pub(crate) enum Request {
     Traffic,
     /// Discards the traffic that has been recorded so far, if any.
     ClearTraffic,
-    /// Returns an [`InjectedFault`] when the fault is proven; `None` if its node is already down or paused.
+    /// Returns an [`InjectedFault`] for each fault when all are proven, but none for a node that is already down or
+    /// paused.
     Inject {
-        fault: Fault,
+        faults: Vec<Fault>,
         lasting: Option<Duration>,
     },
+    /// Returns a [`Reaction`](super::role::Reaction) when the cluster has reacted to the faults that are active.
+    AwaitReaction(Vec<RoleHolder>),
     /// Returns the faults that it has ended, when their nodes are ready.
     Heal(HealScope),
     /// Returns every [`ClusterEvent`](super::api::event::ClusterEvent) from now on.

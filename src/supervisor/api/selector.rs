@@ -1,8 +1,8 @@
-//! Parses and resolves node selectors, the argument `SEL` of commands such as `kill`.
+//! Parses and resolves node selectors, with which every command names its nodes.
 //!
-//! The caller finds the leader and passes it to the resolver. The same cluster state always gives
+//! The caller finds the node that has a role, and passes it to the resolver. The same cluster state always gives
 //! the same nodes: `any` is the node with the lowest id, followers are taken from the highest id
-//! down, and a majority starts with the leader.
+//! down, and a majority starts with the controller.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,67 +11,79 @@ use chronik_model::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::error::{ControlError, ControlErrorCode, Problem};
+use super::role::Role;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub enum Selector {
     /// `1`, `node-2`, `1,3`.
     Nodes(Vec<NodeId>),
-    /// The leader of the metadata group.
-    Leader,
-    /// `leader:TOPIC/PARTITION`.
-    PartitionLeader {
-        topic: String,
-        partition: u32,
-    },
-    /// One follower of the metadata group.
+    /// `controller`, `leader:TOPIC/PARTITION`, `coordinator:GROUP` or `txn-coordinator:ID`. `leader` alone is another
+    /// spelling of `controller`.
+    Role(Role),
+    /// One node that is not the controller.
     Follower,
     Any,
     /// The most nodes that can fail without losing the quorum.
     Minority,
-    /// A majority of the nodes, including the leader.
+    /// A majority of the nodes, including the controller.
     Majority,
     All,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "{0:?} is not a node selector: expected one node (2 or node-2), several (1,3), leader, leader:TOPIC/PARTITION, follower, any, minority, majority or all"
-)]
-pub struct BadSelector(pub String);
+pub enum BadSelector {
+    #[error(
+        "expected one node (2 or node-2), several (1,3), controller, leader:TOPIC/PARTITION, coordinator:GROUP, txn-coordinator:ID, follower, any, minority, majority or all"
+    )]
+    Unknown,
+    #[error("each partition has its own leader; name one, as in leader:{topic}/0")]
+    NoPartition { topic: String },
+    #[error("name a group or a transactional id, as in coordinator:GROUP or txn-coordinator:ID")]
+    NoCoordinatorKey,
+}
 
 impl FromStr for Selector {
     type Err = BadSelector;
 
     fn from_str(text: &str) -> Result<Self, BadSelector> {
-        let wrong = || BadSelector(text.to_owned());
-        match text {
-            "leader" => return Ok(Self::Leader),
-            "follower" => return Ok(Self::Follower),
-            "any" => return Ok(Self::Any),
-            "minority" => return Ok(Self::Minority),
-            "majority" => return Ok(Self::Majority),
-            "all" => return Ok(Self::All),
-            _ => {}
-        }
-        if let Some(partition) = text.strip_prefix("leader:") {
-            let (topic, partition) = partition.rsplit_once('/').ok_or_else(wrong)?;
-            let partition = partition.parse().map_err(|_| wrong())?;
-            if topic.is_empty() {
-                return Err(wrong());
-            }
-            let topic = topic.to_owned();
-            return Ok(Self::PartitionLeader { topic, partition });
-        }
-        let nodes: Result<Vec<NodeId>, _> = text.split(',').map(str::parse).collect();
-        let mut nodes = nodes.map_err(|_| wrong())?;
-        if nodes.contains(&NodeId(0)) {
-            return Err(wrong());
-        }
-        nodes.sort_unstable();
-        nodes.dedup();
-        Ok(Self::Nodes(nodes))
+        Ok(match text.split_once(':').unwrap_or((text, "")) {
+            ("coordinator" | "txn-coordinator", "") => return Err(BadSelector::NoCoordinatorKey),
+            ("coordinator", group) => Self::Role(Role::GroupCoordinator(group.to_owned())),
+            ("txn-coordinator", id) => Self::Role(Role::TransactionCoordinator(id.to_owned())),
+            ("leader", partition) if !partition.is_empty() => Self::Role(leader_of(partition)?),
+            _ => match text {
+                "controller" | "leader" => Self::Role(Role::Controller),
+                "follower" => Self::Follower,
+                "any" => Self::Any,
+                "minority" => Self::Minority,
+                "majority" => Self::Majority,
+                "all" => Self::All,
+                _ => Self::Nodes(numbered_nodes(text)?),
+            },
+        })
     }
+}
+
+/// Parses `TOPIC/PARTITION`.
+fn leader_of(text: &str) -> Result<Role, BadSelector> {
+    let (topic, partition) = text.rsplit_once('/').unwrap_or((text, ""));
+    let topic = topic.to_owned();
+    match partition.parse() {
+        _ if topic.is_empty() => Err(BadSelector::Unknown),
+        Ok(partition) => Ok(Role::PartitionLeader { topic, partition }),
+        Err(_) => Err(BadSelector::NoPartition { topic }),
+    }
+}
+
+/// Parses `1,node-3`. Ids start at 1.
+fn numbered_nodes(text: &str) -> Result<Vec<NodeId>, BadSelector> {
+    let parse = |word: &str| word.parse().ok().filter(|node| *node != NodeId(0));
+    let nodes: Option<Vec<NodeId>> = text.split(',').map(parse).collect();
+    let mut nodes = nodes.ok_or(BadSelector::Unknown)?;
+    nodes.sort_unstable();
+    nodes.dedup();
+    Ok(nodes)
 }
 
 impl TryFrom<String> for Selector {
@@ -95,8 +107,12 @@ impl fmt::Display for Selector {
                 let numbers: Vec<String> = nodes.iter().map(|node| node.0.to_string()).collect();
                 f.write_str(&numbers.join(","))
             }
-            Self::Leader => f.write_str("leader"),
-            Self::PartitionLeader { topic, partition } => write!(f, "leader:{topic}/{partition}"),
+            Self::Role(Role::Controller) => f.write_str("controller"),
+            Self::Role(Role::PartitionLeader { topic, partition }) => {
+                write!(f, "leader:{topic}/{partition}")
+            }
+            Self::Role(Role::GroupCoordinator(group)) => write!(f, "coordinator:{group}"),
+            Self::Role(Role::TransactionCoordinator(id)) => write!(f, "txn-coordinator:{id}"),
             Self::Follower => f.write_str("follower"),
             Self::Any => f.write_str("any"),
             Self::Minority => f.write_str("minority"),
@@ -113,13 +129,13 @@ pub struct SelectorContext<'a> {
     pub nodes: usize,
     /// The nodes to which the command can apply: running ones for `kill`, stopped ones for `start`.
     pub candidates: Vec<NodeId>,
-    /// The leader of the metadata group, or of the partition for `leader:TOPIC/PARTITION`.
-    pub leader: Option<NodeId>,
+    /// The node that has the role of [`Selector::role`].
+    pub holder: Option<NodeId>,
 }
 
 impl Selector {
     /// Returns the selected nodes, sorted by id. Fails if the selector names a node that does not exist, asks for a
-    /// leader while none is known, or needs more nodes than `context` offers.
+    /// role that no node has, or needs more nodes than `context` offers.
     pub fn resolve(&self, context: &SelectorContext) -> Result<Vec<NodeId>, ControlError> {
         let nodes = context.nodes;
         let majority = nodes / 2 + 1;
@@ -133,16 +149,16 @@ impl Selector {
                 return Err(error.with_problem(context.cluster, Problem::NoSuchNode));
             }
             Self::All => return Ok(context.candidates.clone()),
-            Self::Leader | Self::PartitionLeader { .. } => {
+            Self::Role(role) => {
                 return context
-                    .leader
-                    .map(|leader| vec![leader])
-                    .ok_or_else(|| self.no_leader(context.cluster));
+                    .holder
+                    .map(|holder| vec![holder])
+                    .ok_or_else(|| vacant_role(role, context.cluster));
             }
             Self::Any => (1, context.candidates.clone()),
             Self::Follower => (1, context.followers()),
             Self::Minority => (nodes - majority, context.followers_first()),
-            Self::Majority => (majority, context.leader_first()),
+            Self::Majority => (majority, context.controller_first()),
         };
         if chosen.len() < wanted {
             let found = chosen.len();
@@ -156,46 +172,54 @@ impl Selector {
         Ok(chosen)
     }
 
-    fn no_leader(&self, cluster: &str) -> ControlError {
-        let (group, problem) = match self {
-            Self::PartitionLeader { topic, partition } => (
-                format!("{topic}/{partition}"),
-                Problem::NoPartitionLeader(topic.clone()),
-            ),
-            _ => (String::from("the metadata log"), Problem::NoSuchNode),
-        };
-        let message = format!("no leader of {group} is known");
-        ControlError::new(ControlErrorCode::Precondition, message).with_problem(cluster, problem)
+    /// The role on which the selection depends. That is the controller unless the selector names another role.
+    pub fn role(&self) -> Role {
+        match self {
+            Self::Role(role) => role.clone(),
+            _ => Role::Controller,
+        }
     }
 
-    /// Whether resolving the selector needs the current leader, and so a running cluster.
-    pub fn needs_leader(&self) -> bool {
+    /// Whether resolving the selector needs the node that has a role, and so a running cluster.
+    pub fn needs_role(&self) -> bool {
         !matches!(self, Self::Nodes(_) | Self::All | Self::Any)
     }
 
     /// Returns the nodes that this selector names among the ids 1 to `node_count`, whether or not they are running.
-    /// `leader` is the current leader, for selectors that depend on it. `cluster` is the cluster's name, for errors.
+    /// `holder` is the node that has [`Self::role`]. `cluster` is the cluster's name, for errors.
     ///
-    /// Fails if a named node does not exist, `leader` is needed but `None`, or too few nodes match.
+    /// Fails if a named node does not exist, `holder` is needed but `None`, or too few nodes match.
     pub fn choose(
         &self,
         cluster: &str,
         node_count: usize,
-        leader: Option<NodeId>,
+        holder: Option<NodeId>,
     ) -> Result<Vec<NodeId>, ControlError> {
         self.resolve(&SelectorContext {
             cluster,
             nodes: node_count,
             candidates: (1..=node_count as u64).map(NodeId).collect(),
-            leader,
+            holder,
         })
     }
 }
 
+fn vacant_role(role: &Role, cluster: &str) -> ControlError {
+    let problem = match role {
+        Role::PartitionLeader { topic, .. } => Problem::NoPartitionLeader(topic.clone()),
+        _ => Problem::NoSuchNode,
+    };
+    ControlError::new(
+        ControlErrorCode::Precondition,
+        format!("no {role} is known"),
+    )
+    .with_problem(cluster, problem)
+}
+
 impl SelectorContext<'_> {
-    /// Candidates except the leader, from the highest id down.
+    /// Candidates except the controller, from the highest id down.
     fn followers(&self) -> Vec<NodeId> {
-        let follows = |node: &&NodeId| Some(**node) != self.leader;
+        let follows = |node: &&NodeId| Some(**node) != self.holder;
         self.candidates
             .iter()
             .rev()
@@ -206,19 +230,19 @@ impl SelectorContext<'_> {
 
     fn followers_first(&self) -> Vec<NodeId> {
         let mut nodes = self.followers();
-        nodes.extend(self.leader_candidate());
+        nodes.extend(self.controller_candidate());
         nodes
     }
 
-    fn leader_first(&self) -> Vec<NodeId> {
-        let mut nodes: Vec<NodeId> = self.leader_candidate().into_iter().collect();
+    fn controller_first(&self) -> Vec<NodeId> {
+        let mut nodes: Vec<NodeId> = self.controller_candidate().into_iter().collect();
         nodes.extend(self.followers().into_iter().rev());
         nodes
     }
 
-    fn leader_candidate(&self) -> Option<NodeId> {
-        self.leader
-            .filter(|leader| self.candidates.contains(leader))
+    fn controller_candidate(&self) -> Option<NodeId> {
+        self.holder
+            .filter(|controller| self.candidates.contains(controller))
     }
 }
 
@@ -238,7 +262,9 @@ mod tests {
     fn selectors_such_as_leader_or_majority_resolve_to_the_matching_node_ids() {
         assert_eq!(resolve("node-2", 3, None), Ok(vec![2]));
         assert_eq!(resolve("3,1,3", 3, None), Ok(vec![1, 3]));
+        assert_eq!(resolve("controller", 3, Some(2)), Ok(vec![2]));
         assert_eq!(resolve("leader", 3, Some(2)), Ok(vec![2]));
+        assert_eq!(resolve("coordinator:a:b,c", 3, Some(1)), Ok(vec![1]));
         assert_eq!(resolve("leader:a/b/0", 3, Some(3)), Ok(vec![3]));
         assert_eq!(resolve("follower", 3, Some(3)), Ok(vec![2]));
         assert_eq!(resolve("any", 3, Some(1)), Ok(vec![1]));
@@ -255,10 +281,7 @@ mod tests {
             "there is no node-4 in a cluster of 3 nodes"
         );
         let leaderless = resolve("leader", 3, None).unwrap_err();
-        assert_eq!(
-            leaderless.to_string(),
-            "no leader of the metadata log is known"
-        );
+        assert_eq!(leaderless.to_string(), "no controller is known");
         let few = resolve("follower", 1, Some(1)).unwrap_err();
         assert_eq!(
             few.to_string(),
@@ -279,14 +302,25 @@ mod tests {
             "1 2",
             "-1",
             "LEADER",
+            "all:",
+            "coordinator",
+            "txn-coordinator:",
         ] {
             assert!(text.parse::<Selector>().is_err(), "{text:?} was accepted");
         }
     }
 
+    #[test]
+    fn the_error_for_a_leader_without_a_partition_suggests_partition_0() {
+        for text in ["leader:orders", "leader:orders/", "leader:orders/x"] {
+            let error = text.parse::<Selector>().unwrap_err().to_string();
+            assert!(error.ends_with("as in leader:orders/0"), "{error}");
+        }
+    }
+
     proptest! {
         #[test]
-        fn a_node_selector_round_trips_through_text(text in ".{0,24}") {
+        fn a_node_selector_round_trips_through_text(text in "(leader:|coordinator:|txn-coordinator:)?.{0,24}(/[0-9])?") {
             if let Ok(selector) = text.parse::<Selector>() {
                 prop_assert_eq!(selector.to_string().parse(), Ok(selector));
             }

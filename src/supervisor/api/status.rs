@@ -93,9 +93,13 @@ pub struct ClusterStatus {
     /// The setting `storage.sync` of our own node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage_sync: Option<String>,
-    /// The leader of the metadata group, if known.
+    /// What the cluster has in place of a default, such as `--sasl` or `num.partitions=6`; absent if there is nothing.
+    /// A stored cluster keeps all of it for its next start.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<String>,
+    /// The controller, if known.
     pub leader: Option<String>,
-    /// The term of the metadata leader.
+    /// The term of the controller.
     pub term: Option<u64>,
     /// Milliseconds from the start to READY; `None` before that.
     pub took_ms: Option<f64>,
@@ -159,7 +163,7 @@ pub struct NodeView {
     pub exit: Option<String>,
     /// True if the process exited unexpectedly.
     pub died: bool,
-    /// The term of the metadata leader that this node reports.
+    /// The term of the controller that this node reports.
     pub term: Option<u64>,
     /// The index of the last metadata entry that the node has applied.
     pub applied: Option<u64>,
@@ -193,7 +197,7 @@ pub struct NodePartitionStats {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ActiveFault {
     pub id: FaultId,
-    /// The fault in words: `cut node-1..node-2`, `pause node-3`.
+    /// The fault in words: `cut node-1 node-2`, `pause node-3`.
     #[serde(rename = "fault")]
     pub text: String,
     #[serde(rename = "detail")]
@@ -255,11 +259,16 @@ impl RecentRefusal {
 }
 
 impl ClusterStatus {
-    /// Whether a fault between nodes is active that does not end by itself.
-    pub fn has_lasting_link_fault(&self) -> bool {
+    /// The oldest fault between nodes that does not end by itself.
+    pub fn lasting_link_fault(&self) -> Option<&ActiveFault> {
         self.faults
             .iter()
-            .any(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
+            .find(|fault| matches!(fault.fault, Fault::Link(_)) && fault.ends_in_ms.is_none())
+    }
+
+    /// The id of the node in [`Self::leader`].
+    pub fn controller(&self) -> Option<NodeId> {
+        self.leader.as_ref()?.parse().ok()
     }
 
     /// The address of the browser page.

@@ -6,9 +6,9 @@ use std::time::Duration;
 use chronik_model::{Capability, NodeId};
 use tokio::time::Instant;
 
-use super::election::{ElectionGroup, ElectionMeasurement};
-use super::injector;
+use super::election::ElectionMeasurement;
 use super::node_waits::{selected_nodes, wait_disconnected, wait_started};
+use super::{injector, roles};
 use crate::actor::context::ControlContext;
 use crate::api::{
     ActionRequest, ActionResult, ClusterStatus, Command, ControlError, ControlErrorCode, Fault,
@@ -16,15 +16,16 @@ use crate::api::{
 };
 use crate::probe::end_idle_state;
 
-/// Kills, stops, starts, restarts, pauses, resumes or signals the nodes that `request` selects, and waits until that
+/// Kills, stops, starts, restarts, pauses or resumes the nodes that `request` selects, and waits until that
 /// has taken effect. Fails if the selector cannot be resolved to nodes, a node to start is paused, or the wait times
 /// out.
 pub(super) async fn act(
     context: &mut ControlContext,
     request: &ActionRequest,
 ) -> Result<ActionResult, ControlError> {
-    let group = ElectionGroup::from_selector(&request.select, &context.profile);
-    let old_leader = group.leader(&context.current_status()).await;
+    let role = request.select.role();
+    let role = roles::find(&role, &context.current_status(), &context.profile).await;
+    let old_leader = role.holder;
     let before = context.current_status();
     let nodes = resolve(request, &before, old_leader)?;
     let mut affected = Vec::new();
@@ -40,13 +41,8 @@ pub(super) async fn act(
         end_idle_state(&before).await;
     }
     let began = Instant::now();
-    let election = ElectionMeasurement::new(group, old_leader, request, &nodes, &before);
-    let status = context.status.clone();
-    let elected = election.measure(
-        status,
-        began,
-        context.engine.max_stall() + context.election_delay,
-    );
+    let election = ElectionMeasurement::new(&role, request, &nodes, &before);
+    let elected = election.measure(context.clone(), began);
     let work = async {
         let faults = apply(context, request, &nodes).await?;
         let took = faults
@@ -60,7 +56,6 @@ pub(super) async fn act(
     };
     let (done, elected) = tokio::join!(work, elected);
     let (faults, took) = done?;
-    warnings.extend(elected.warning);
     if let (Some(traffic), Some(after), Some(old)) = (&context.traffic, elected.after, old_leader) {
         traffic.lock().note_election(old, after);
     }
@@ -78,7 +73,7 @@ pub(super) async fn act(
 fn resolve(
     request: &ActionRequest,
     status: &ClusterStatus,
-    leader: Option<NodeId>,
+    holder: Option<NodeId>,
 ) -> Result<Vec<NodeId>, ControlError> {
     let applies = |node: &&NodeView| no_op(request.action, node).is_none();
     let candidates = status.nodes.iter().filter(applies);
@@ -86,7 +81,7 @@ fn resolve(
         cluster: &status.cluster,
         nodes: status.nodes.len(),
         candidates: candidates.map(|node| node.id).collect(),
-        leader,
+        holder,
     })?;
     // `start` fails for a paused node: it has a process, and only `resume` continues it.
     let paused = selected_nodes(status, &nodes).find(|node| node.state == NodeState::Paused);
@@ -110,7 +105,7 @@ fn no_op(action: NodeAction, node: &NodeView) -> Option<&'static str> {
         NodeAction::Resume => (!paused).then_some("is not paused"),
         _ if !runs => Some("is not running"),
         NodeAction::Pause => paused.then_some("is already paused"),
-        NodeAction::Kill | NodeAction::Signal(_) | NodeAction::Stop => None,
+        NodeAction::Kill | NodeAction::Stop => None,
     }
 }
 

@@ -294,10 +294,10 @@ impl Injection<'_> {
             if effect != LinkEffect::Pass {
                 probes.push(async move {
                     match probe.confirm(effect).await {
-                        Ok(()) => Ok(format!("{from}..{to}")),
+                        Ok(()) => Ok(format!("{from} -> {to}")),
                         Err(error) => Err(self
                             .no_effect()
-                            .with_detail(format!("{from}..{to}: {error}"))),
+                            .with_detail(format!("{from} -> {to}: {error}"))),
                     }
                 });
             }

@@ -5,7 +5,10 @@
 //! request and the number of connections are limited.
 
 mod act;
-pub(crate) mod election;
+mod connectivity;
+mod election;
 mod injector;
 mod node_waits;
+mod reaction;
+pub(crate) mod roles;
 pub(crate) mod server;

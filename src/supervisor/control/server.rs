@@ -22,7 +22,7 @@ use tokio::sync::broadcast;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-use super::{act, injector};
+use super::{act, injector, reaction};
 use crate::actor::context::ControlContext;
 use crate::api::{
     ClusterName, ClusterState, ClusterStatus, ControlError, ControlErrorCode, HealScope, NodeState,
@@ -215,9 +215,10 @@ impl Client {
                 Ok(Value::Null)
             }
             Request::Traffic => Ok(json!(context.write_traffic().await?)),
-            Request::Inject { fault, lasting } => Ok(json!(
-                injector::inject(context, vec![fault], lasting).await?.pop()
-            )),
+            Request::Inject { faults, lasting } => {
+                Ok(json!(injector::inject(context, faults, lasting).await?))
+            }
+            Request::AwaitReaction(watched) => Ok(json!(reaction::wait(context, &watched).await)),
             Request::Heal(scope) => Ok(json!(injector::heal(context, scope).await?)),
             Request::Guard | Request::Release => {
                 self.guarded = request == Request::Guard;

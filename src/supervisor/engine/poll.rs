@@ -34,7 +34,7 @@ pub(crate) struct NodePoller {
 
 impl NodePoller {
     /// Polls an external broker until the task is aborted. Sends an event whenever its readiness, its list of brokers
-    /// or its metadata leader changes. A broker that does not respond is reported as not ready.
+    /// or its controller changes. A broker that does not respond is reported as not ready.
     pub(crate) async fn run(mut self, events: mpsc::Sender<impl From<ProcessEvent>>) {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -23,7 +23,7 @@ use crate::api::traffic::{Activity, Traffic};
 use crate::api::{
     ActionRequest, ActionResult, ActiveFault, ClusterEvent, ClusterName, ClusterStatus, Command,
     ControlError, ControlErrorCode, Fault, HealScope, InjectedFault, NodeAction, NodeView, Problem,
-    ProjectDocument, Request, Response, Selector,
+    ProjectDocument, Reaction, Request, Response, RoleHolder, Selector,
 };
 use crate::probe::wait_until_ports_close;
 use crate::process::lines::Lines;
@@ -145,16 +145,25 @@ impl ClusterHandle {
         duration: Option<Duration>,
     ) -> Result<InjectedFault, ControlError> {
         let message = format!("cannot {fault}: it is down or already paused");
-        let injected: Option<InjectedFault> = self
-            .request(
-                &Request::Inject {
-                    fault,
-                    lasting: duration,
-                },
-                ACTION_TIMEOUT,
-            )
-            .await?;
+        let injected = self.inject_all(vec![fault], duration).await?.pop();
         injected.ok_or_else(|| ControlError::new(ControlErrorCode::NotReady, message))
+    }
+
+    /// Like [`Self::inject`], for several faults that begin together. None begins if one of them is invalid.
+    pub async fn inject_all(
+        &self,
+        faults: Vec<Fault>,
+        lasting: Option<Duration>,
+    ) -> Result<Vec<InjectedFault>, ControlError> {
+        let request = Request::Inject { faults, lasting };
+        self.request(&request, ACTION_TIMEOUT).await
+    }
+
+    /// Waits until the cluster has reacted to the faults that are active, and has moved each `watched` role away from a
+    /// node that cannot serve it. If the cluster cannot do that, or not in time, the result has a warning.
+    pub async fn await_reaction(&self, watched: Vec<RoleHolder>) -> Result<Reaction, ControlError> {
+        let request = Request::AwaitReaction(watched);
+        self.request(&request, ACTION_TIMEOUT).await
     }
 
     /// Ends the faults that `scope` selects, waits until the affected nodes are ready, and returns the ended faults.
@@ -200,7 +209,7 @@ impl ClusterHandle {
     }
 
     /// Probes the nodes that `status` lists as ready, and marks them as not ready if they do not respond or cannot
-    /// reach a majority. If the metadata leader is not ready, marks all other nodes as not ready too. `spec`
+    /// reach a majority. If the controller is not ready, marks all other nodes as not ready too. `spec`
     /// has the credentials, and determines the probe timeout.
     ///
     /// This catches recent failures that the supervisor has not noticed yet.

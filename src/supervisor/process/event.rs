@@ -31,7 +31,7 @@ pub(crate) enum NodeEvent {
 pub(crate) struct PolledState {
     /// The brokers in the node's Metadata; `None` without a response.
     pub brokers: Option<Vec<NodeId>>,
-    /// The metadata leader and its term, which is 0 if the engine does not show it.
+    /// The controller and its term, which is 0 if the engine does not show it.
     pub leader: Option<(NodeId, u64)>,
     /// What the node waits for; `None` if it is ready.
     pub not_ready: Option<String>,

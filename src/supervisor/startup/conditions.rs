@@ -22,7 +22,7 @@ pub(crate) struct ObservedState {
     pub lists_itself: bool,
     /// The peers to which the node is connected.
     pub linked: BTreeSet<NodeId>,
-    /// The metadata leader and its term, as the node reports them.
+    /// The controller and its term, as the node reports them.
     pub leader: Option<(NodeId, u64)>,
     /// The index of the last metadata entry that the node has applied.
     pub applied: Option<u64>,
@@ -291,7 +291,7 @@ impl StartConditions {
     }
 }
 
-/// The metadata leader and index that all awaited nodes must reach.
+/// The controller and index that all awaited nodes must reach.
 #[derive(Debug, Clone, Copy)]
 struct Goal {
     leader: NodeId,
@@ -302,11 +302,11 @@ struct Goal {
 fn missing_leader(node: &ObservedState, goal: Option<&Goal>) -> String {
     match (node.leader, goal) {
         (Some((old, term)), Some(goal)) => format!(
-            "leader {} (term {}); it still follows {old} (term {term})",
+            "controller {} (term {}); it still follows {old} (term {term})",
             goal.leader, goal.term
         ),
-        (None, Some(goal)) => format!("leader {} (term {})", goal.leader, goal.term),
-        (_, None) => String::from("a metadata leader"),
+        (None, Some(goal)) => format!("controller {} (term {})", goal.leader, goal.term),
+        (_, None) => String::from("a controller"),
     }
 }
 
@@ -398,7 +398,7 @@ mod tests {
         assert_eq!(phase, Some(StartPhase::Led));
         assert_eq!(
             waits[2],
-            "node-3: leader node-2 (term 5); it still follows node-1 (term 4)"
+            "node-3: controller node-2 (term 5); it still follows node-1 (term 4)"
         );
     }
 

@@ -1,6 +1,7 @@
 //! The start of a cluster: the request, the preparation before the first node process starts, and
 //! the conditions for READY.
 
+pub(crate) mod changed_settings;
 mod client_ports;
 pub(crate) mod conditions;
 pub(crate) mod dry_run;

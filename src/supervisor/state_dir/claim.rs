@@ -42,6 +42,11 @@ pub struct ClaimedDir {
 }
 
 impl ClaimedDir {
+    /// Whether the directory is in another place than the user's other clusters.
+    pub(crate) fn is_elsewhere(&self) -> bool {
+        self.entry.is_symlink()
+    }
+
     pub fn dir(&self) -> &ClusterDir {
         &self.dir
     }

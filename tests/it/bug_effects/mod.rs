@@ -42,7 +42,7 @@ async fn isolate_leader(cluster: &Cluster) {
     cluster
         .leader_other_than(Some(alone), ORDERS, &majority)
         .await;
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     cluster.healed().await;
     cluster.in_sync("orders").await;
 }

@@ -77,7 +77,7 @@ async fn the_planted_bug_that_ignores_the_high_watermark_exposes_uncommitted_rec
     let replica = orders.replica(alone, PARTITION);
     let read = replica.read(beyond, SOON).await;
     assert!(read.end > committed, "no uncommitted record was read");
-    cluster.run("net heal").await;
+    cluster.run("heal").await;
     cluster.assert_no_panic();
 }
 

@@ -268,10 +268,7 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
     .await;
     move_to(cluster, (TOPIC, partition), &[leader]).await;
     let before = read(cluster, partition).await.unwrap();
-    let rest = others(leader);
-    cluster
-        .run(&format!("net partition {leader} {},{}", rest[0], rest[1]))
-        .await;
+    cluster.isolate(leader).await;
     assert_eq!(producer.end(true).await, Ok(()));
     let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![ID]);
     let api = (ApiKey::DescribeTransactions, 0);
@@ -283,7 +280,7 @@ async fn commit_with_a_killed_coordinator(cluster: &Cluster, producer: &mut Prod
     assert_eq!(&**state, "PrepareCommit");
     assert_eq!(read_from(cluster, leader, partition).await, Ok(before));
     cluster.run(&format!("kill {killed}")).await;
-    cluster.run("net heal").await;
+    cluster.heal_links().await;
     // The node that was cut off has not seen the kill, and may name the old coordinator for a moment.
     until("another coordinator", async || {
         let named = coordinator(cluster).await;
@@ -340,7 +337,7 @@ async fn a_transaction_on_a_new_topic_commits_while_the_coordinator_is_cut_off_f
         .into_iter()
         .find(|node| Some(*node) != controller);
     cluster
-        .run(&format!("net cut {}..{coordinator}", other.unwrap()))
+        .run(&format!("net cut {} {coordinator}", other.unwrap()))
         .await;
     until("the third node leads the metadata", async || {
         let now = cluster.view(coordinator).await?.controller;

@@ -27,13 +27,12 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 #[command(
     after_help = "Example:\n  chronik-dev logs 2 -f --grep leader",
     after_long_help = "\
-SEL selects the nodes: one (2 or node-2), several (1,3), or one of the words leader, follower, any,
-minority, majority and all. `kill --help` explains these words.
+SEL selects the nodes by number or by role, as `kill --help` explains.
 
 Exit codes:
   0  ok
   2  no such node, or an invalid regular expression
-  6  no such cluster, or SEL needs the leader and the cluster is not running
+  6  no such cluster, or SEL names a role and the cluster is not running
 
 Example:
   chronik-dev logs all --errors --since 30s"

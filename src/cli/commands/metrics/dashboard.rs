@@ -16,7 +16,7 @@ const HEIGHT: usize = 8;
 /// title are in one panel.
 const SERIES: &str = r#"
 Nodes ready | none | ready | sum(chronik_ready{$all})
-Metadata leader | none | {{node}} | max by (node) (chronik_metadata_role{$all,role="leader"})
+Controller | none | {{node}} | max by (node) (chronik_metadata_role{$all,role="leader"})
 Partitions led | none | {{node}} | sum by (node) (chronik_partition_role{$all,role="leader"})
 Produced | Bps | {{node}} | sum by (node) (rate(chronik_produced_bytes_total{$all}[$__rate_interval]))
 Fetched | Bps | {{node}} | sum by (node) (rate(chronik_fetched_bytes_total{$all}[$__rate_interval]))

@@ -34,10 +34,9 @@ const LONGEST: Duration = Duration::from_mins(10);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example:\n  chronik-dev metrics leader --over 10s",
+    after_help = "Example:\n  chronik-dev metrics controller --over 10s",
     after_long_help = "\
-SEL selects the nodes: one (2 or node-2), several (1,3), leader:TOPIC/PARTITION, or one of the words
-leader, follower, any, minority, majority and all. `kill --help` explains these words.
+SEL selects the nodes by number or by role, as `kill --help` explains.
 
 Every node is scraped eleven times during --over. Rates are averages over that time. Latencies
 come from histograms, so they are as exact as the buckets. Fetch latencies include the time that

@@ -74,6 +74,7 @@ fn summary_row(name: String, figures: &NodeFigures, style: Style) -> Vec<String>
         style.yellow("◐ not ready")
     };
     let metadata = match (&figures.role, figures.term) {
+        (Some(role), Some(term)) if role == "leader" => format!("controller (term {term})"),
         (Some(role), Some(term)) => format!("{role} (term {term})"),
         _ => String::from("-"),
     };

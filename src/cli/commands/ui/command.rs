@@ -10,10 +10,7 @@ use crate::cli::output::advice::command;
 pub(crate) enum DashboardCommand {
     Act(NodeAction, NodeId),
     /// A network partition between one node and all others.
-    Isolate {
-        node: NodeId,
-        others: Vec<NodeId>,
-    },
+    Isolate(NodeId),
     Heal,
     Run(Scenario),
 }
@@ -23,10 +20,7 @@ impl DashboardCommand {
     pub(crate) fn cli_arguments(&self) -> String {
         match self {
             Self::Act(action, node) => format!("{action} {}", node.0),
-            Self::Isolate { node, others } => {
-                let others: Vec<String> = others.iter().map(|other| other.0.to_string()).collect();
-                format!("net partition {} {}", node.0, others.join(","))
-            }
+            Self::Isolate(node) => format!("net partition {}", node.0),
             Self::Heal => String::from("heal"),
             Self::Run(scenario) => format!("scenario {}", scenario.name),
         }
@@ -51,16 +45,13 @@ mod tests {
 
     #[test]
     fn a_dashboard_action_shows_its_equivalent_cli_command() {
-        let isolate = DashboardCommand::Isolate {
-            node: NodeId(2),
-            others: vec![NodeId(1), NodeId(3)],
-        };
+        let isolate = DashboardCommand::Isolate(NodeId(2));
         let kill = DashboardCommand::Act(NodeAction::Kill, NodeId(2));
         let scenario = DashboardCommand::Run(catalog::leader_failover::SCENARIO);
         for (command, cluster, line) in [
             (&kill, "dev", "chronik-dev kill 2"),
             (&kill, "orders", "chronik-dev kill 2 --cluster orders"),
-            (&isolate, "dev", "chronik-dev net partition 2 1,3"),
+            (&isolate, "dev", "chronik-dev net partition 2"),
             (&DashboardCommand::Heal, "dev", "chronik-dev heal"),
             (
                 &scenario,

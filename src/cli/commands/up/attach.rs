@@ -161,7 +161,7 @@ async fn until_ready(
             .nodes
             .iter()
             .any(|node| node.state == NodeState::Starting);
-        let gives_up = status.has_lasting_link_fault()
+        let gives_up = status.lasting_link_fault().is_some()
             && !is_starting
             && !seems_ready
             && args.timeout.is_none()
@@ -208,9 +208,9 @@ async fn too_few_ready(status: &ClusterStatus) -> Failure {
     );
     let error = ControlError::new(ControlErrorCode::NotReady, message);
     let mut error = not_ready(status).fold(error, ControlError::with_detail);
-    if status.has_lasting_link_fault() {
-        let heal = command(&status.cluster, "net heal");
-        error = error.hint(format!("{heal} ends the network faults"));
+    if status.lasting_link_fault().is_some() {
+        let heal = command(&status.cluster, "heal");
+        error = error.hint(format!("{heal} ends all faults"));
     }
     let reports = ReplicaReports::request(status).await;
     if !reports.stuck_groups().is_empty() {

@@ -439,6 +439,7 @@ mod tests {
             cluster: "dev".into(),
             state: ClusterState::Ready,
             cluster_id: ClusterId::random(),
+            settings: Vec::new(),
             leader: Some("node-1".into()),
             term: Some(1),
             took_ms: Some(212.4),
@@ -461,7 +462,7 @@ mod tests {
         };
         assert_eq!(
             ready_line(&status),
-            "STARTED cluster=dev nodes=0 leader=node-1 took=0.21s \
+            "STARTED cluster=dev nodes=0 controller=node-1 took=0.21s \
              bootstrap=127.0.0.1:9092"
         );
     }

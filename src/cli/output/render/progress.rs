@@ -203,9 +203,9 @@ pub(crate) fn describe(event: &ClusterEvent, style: Style) -> Option<String> {
             leader: Some(leader),
             term,
         } => {
-            format!("metadata leader: {leader} (term {term})")
+            format!("controller: {leader} (term {term})")
         }
-        ClusterEvent::LeaderChanged { leader: None, .. } => String::from("metadata leader: none"),
+        ClusterEvent::LeaderChanged { leader: None, .. } => String::from("controller: none"),
         ClusterEvent::FaultsChanged { faults } if faults.is_empty() => {
             String::from("faults: healed")
         }

@@ -54,10 +54,12 @@ pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity)
         .first()
         .and_then(|first| first.ports.registry_address());
     parts.extend(registry.map(|address| format!("schema registry http://{address}")));
+    parts.extend(settings(status));
     parts.push(nodes(status, style, verbosity));
     let faults = status.faults.iter().map(|fault| {
         let ends = describe_fault_duration(&status.cluster, fault);
-        format!("{} {} ({ends})", style.yellow("fault:"), fault.fault)
+        let label = style.yellow(&format!("fault {}:", fault.id));
+        format!("{label} {} ({ends})", escape(&fault.text))
     });
     parts.extend(faults);
     let waiting = status.nodes.iter().filter_map(|node| {
@@ -122,7 +124,7 @@ fn headline(status: &ClusterStatus, style: Style) -> String {
             style.tone(cluster_state(status.state)),
             status.cluster
         ),
-        leader(status),
+        controller(status),
         format!(
             "{}/{} nodes ready",
             status.ready_nodes(),
@@ -148,6 +150,17 @@ fn headline(status: &ClusterStatus, style: Style) -> String {
     facts.join(", ")
 }
 
+/// The line that says how the cluster differs from the defaults; `None` if it does not.
+pub(crate) fn settings(status: &ClusterStatus) -> Option<String> {
+    let label = if status.ephemeral {
+        "settings"
+    } else {
+        "remembered settings"
+    };
+    let settings = escape(&status.settings.join(", "));
+    (!settings.is_empty()).then(|| format!("{label}: {settings}"))
+}
+
 fn loss_notes(status: &ClusterStatus) -> Vec<String> {
     let listed = status.losses.iter().take(MAX_LISTED_LOSSES);
     let mut notes: Vec<String> = listed.map(ToString::to_string).collect();
@@ -160,11 +173,11 @@ fn loss_notes(status: &ClusterStatus) -> Vec<String> {
     notes
 }
 
-/// Formats the leader of the metadata Raft group as `leader node-1 (term 3)`, or `no leader`.
-pub(crate) fn leader(status: &ClusterStatus) -> String {
+/// Formats the controller as `controller node-1 (term 3)`, or `no controller`.
+pub(crate) fn controller(status: &ClusterStatus) -> String {
     match (&status.leader, status.term) {
-        (Some(leader), Some(term)) => format!("leader {leader} (term {term})"),
-        _ => String::from("no leader"),
+        (Some(leader), Some(term)) => format!("controller {leader} (term {term})"),
+        _ => String::from("no controller"),
     }
 }
 
@@ -190,7 +203,7 @@ pub(crate) fn describe_fault_duration(cluster: &str, fault: &ActiveFault) -> Str
 }
 
 /// Returns the `chronik-dev` command line that the user can run to end `fault`.
-pub(crate) fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
+fn ending_command(cluster: &str, fault: &ActiveFault) -> String {
     let words = match fault.fault {
         Fault::Process(node, fault) => format!("{} {node}", fault.undo()),
         _ => format!("heal {}", fault.id),
@@ -205,7 +218,7 @@ type NodeColumn = (&'static str, fn(&NodeView, Style) -> String);
 const NODE_COLUMNS: &[NodeColumn] = &[
     ("NODE", |node, _| node.name.clone()),
     ("STATE", |node, style| style.tone(node_state(node))),
-    ("METADATA ROLE", |node, _| role_label(node.role)),
+    ("ROLE", |node, _| role_label(node.role)),
     ("PARTITIONS LED", |node, _| {
         or_dash(
             node.load
@@ -273,7 +286,7 @@ pub(crate) fn node_state(node: &NodeView) -> (Tone, &'static str) {
 /// The label for a node's role in the metadata Raft group, such as `follower`; `-` for `None`.
 pub(crate) fn role_label(role: Option<ReplicaRole>) -> String {
     or_dash(role.map(|role| match role {
-        ReplicaRole::Leader => "leader",
+        ReplicaRole::Leader => "controller",
         ReplicaRole::Follower => "follower",
         ReplicaRole::Repairing => "repairing",
     }))

@@ -38,7 +38,7 @@ const ANY: i8 = 1;
 /// A filter with this pattern type matches the ACLs that apply to the resource of its name.
 const MATCH: i8 = 2;
 
-/// Lists the ACLs that match the filter. They may be out of date if this node reaches no metadata leader.
+/// Lists the ACLs that match the filter. They may be out of date if this node reaches no controller.
 pub(crate) async fn describe(
     cluster: &Cluster,
     request: DescribeAclsRequest,
@@ -124,7 +124,7 @@ async fn current_acls(cluster: &Cluster) -> Result<Arc<BTreeSet<Acl>>, ApiError>
         .confirm_metadata_within(defaults::FENCING_TIMEOUT)
         .await
     {
-        let message = "this broker reaches no metadata leader";
+        let message = "this broker reaches no controller";
         return Err(ApiError::new(ResponseError::RequestTimedOut, message));
     }
     Ok(cluster.image().acls.clone())

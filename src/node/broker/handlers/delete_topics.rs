@@ -29,7 +29,7 @@ struct RequestedTopic {
 }
 
 /// Deletes the topics that a DeleteTopics request names. The response has an error code for each topic that is unknown
-/// or could not be deleted. If the metadata leader is unreachable, all topics get `RequestTimedOut`.
+/// or could not be deleted. If the controller is unreachable, all topics get `RequestTimedOut`.
 pub(crate) async fn handle(
     cx: &HandlerContext,
     version: i16,
@@ -56,7 +56,7 @@ pub(crate) async fn handle(
     if !cx.cluster.confirm_metadata_within(timeout).await {
         let error = ApiError::new(
             ResponseError::RequestTimedOut,
-            "this broker reaches no metadata leader",
+            "this broker reaches no controller",
         );
         let answers = vec![Err(error); requested.len()];
         return respond(version, requested, answers);

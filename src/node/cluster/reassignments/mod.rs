@@ -19,7 +19,7 @@ use chronik_model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
-use super::changes::{leader_timeout_error, unexpected_response};
+use super::changes::{proposal_error, unexpected_response};
 use super::placement::extra_voter;
 use super::{ApiError, Cluster};
 use crate::leadership::{next_candidate, transfer_partition_leadership};
@@ -77,7 +77,7 @@ impl Cluster {
         match self
             .propose(&command, deadline)
             .await
-            .map_err(leader_timeout_error)?
+            .map_err(proposal_error)?
         {
             MetadataOutcome::Done => Ok(()),
             MetadataOutcome::NoSuchTopic => {

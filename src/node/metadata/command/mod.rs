@@ -16,7 +16,7 @@ use super::scram::ScramChanges;
 /// Number of producer ids that a node gets at a time.
 pub(crate) const PRODUCER_ID_BLOCK: i64 = 1000;
 
-/// A metadata change. The metadata leader appends it, and every node applies it.
+/// A metadata change. The controller appends it, and every node applies it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "snake_case")]
 pub(crate) enum Command {

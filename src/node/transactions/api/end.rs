@@ -31,7 +31,7 @@ pub(crate) struct EndContext {
 
 impl EndContext {
     /// Collects what an EndTxn request needs from the cluster: the metadata, and a new producer id if the producer has
-    /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the metadata leader;
+    /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the controller;
     /// fails with `CoordinatorNotAvailable` if that call gets no response.
     pub(crate) async fn collect(
         cluster: &Cluster,

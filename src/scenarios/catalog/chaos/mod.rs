@@ -88,7 +88,7 @@ const MAX_ROUNDS_WITHOUT_MOVE: usize = 6;
 
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
-const OLD_METADATA: &str = "a node without a link to the metadata leader waits for new metadata";
+const OLD_METADATA: &str = "a node without a link to the controller waits for new metadata";
 const CUT_FOLLOWER: &str =
     "a follower without a link to its leader has no new records for its read_committed consumer";
 const OVERLAPPING_FAULTS: &str =
@@ -255,7 +255,7 @@ async fn verify(run: &ScenarioRun, operators: &mut [Operator]) -> Result<(), Sce
     try_join_all(verified).await.map(drop)
 }
 
-/// Cuts the link from the metadata leader to a coordinator while a topic is created again. The coordinator must not
+/// Cuts the link from the controller to a coordinator while a topic is created again. The coordinator must not
 /// use the old topic's offsets, and all groups must work again before the link does. The random faults seldom
 /// leave a coordinator with a majority but without new metadata.
 async fn create_again_behind_cut(
@@ -283,10 +283,7 @@ async fn create_again_behind_cut(
     run.blocked = Some(run.allow_stalls(CUT_FOLLOWER).restrict_to(&readers));
     let cut = run
         .nemesis()?
-        .inject(Fault::Link(LinkFault::Cut {
-            from: leader,
-            to: node,
-        }))
+        .inject(Fault::Link(LinkFault::cut(leader, node)))
         .await?;
     // The node behind the cut must not answer with its old ACLs, so no answer is the right one.
     let (created, _unanswered) = join(

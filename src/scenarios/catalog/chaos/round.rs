@@ -114,11 +114,7 @@ fn faults_of_copy(
     for node in nodes.iter().filter(|node| **node != source) {
         let by = Duration::from_millis(rng.random_range(SLOW_BY));
         faults.push(until_failure(
-            Fault::Link(LinkFault::Slow {
-                a: source,
-                b: *node,
-                delay: by,
-            }),
+            Fault::Link(LinkFault::slow(source, *node, by)),
             MOVES_BACK_AT,
         ));
     }
@@ -145,12 +141,12 @@ fn timed(rng: &mut StdRng, nodes: &[NodeId], free: &mut Vec<NodeId>) -> TimedFau
     let act = match (rng.random_range(0..4), free.last()) {
         (0, Some(node)) => Fault::Process(*node, ProcessFault::Kill),
         (1, Some(node)) => Fault::Process(*node, ProcessFault::Pause),
-        (2, _) => Fault::Link(LinkFault::Slow {
-            a: from,
-            b: to,
-            delay: Duration::from_millis(rng.random_range(SLOW_BY)),
-        }),
-        _ => Fault::Link(LinkFault::Cut { from, to }),
+        (2, _) => Fault::Link(LinkFault::slow(
+            from,
+            to,
+            Duration::from_millis(rng.random_range(SLOW_BY)),
+        )),
+        _ => Fault::Link(LinkFault::cut(from, to)),
     };
     if matches!(act, Fault::Process(..)) {
         free.pop();

@@ -181,11 +181,11 @@ impl fmt::Display for ClientFault {
         let nodes = self.nodes.as_ref().map_or("all".into(), names);
         match &self.effect {
             ClientEffect::Slow(delay) => {
-                write!(f, "slow {client}={nodes} {}", show_duration(*delay))
+                write!(f, "slow {client} {nodes} {}", show_duration(*delay))
             }
-            ClientEffect::CutRequests => write!(f, "cut {client}..{nodes}"),
-            ClientEffect::CutResponses => write!(f, "cut {nodes}..{client}"),
-            ClientEffect::Reset => write!(f, "reset {client}={nodes}"),
+            ClientEffect::CutRequests => write!(f, "cut {client} {nodes}"),
+            ClientEffect::CutResponses => write!(f, "cut {nodes} {client}"),
+            ClientEffect::Reset => write!(f, "reset {client} {nodes}"),
             ClientEffect::HoldRequests(api) => write!(f, "hold {api} requests"),
             ClientEffect::HoldResponses(api) => write!(f, "hold {api} responses"),
             ClientEffect::HoldWrites(topic) => write!(f, "hold produce requests for {topic}"),

@@ -40,8 +40,6 @@ pub struct FaultId(pub u64);
 #[serde(rename_all = "snake_case")]
 pub enum ProcessFault {
     Kill,
-    /// The number of another signal that ends the process.
-    Signal(i32),
     /// The engine's signal for a graceful stop, and SIGKILL after its grace period.
     Stop,
     Pause,
@@ -135,7 +133,6 @@ impl ProcessFault {
     pub fn action(self) -> NodeAction {
         match self {
             Self::Kill => NodeAction::Kill,
-            Self::Signal(number) => NodeAction::Signal(number),
             Self::Stop => NodeAction::Stop,
             Self::Pause => NodeAction::Pause,
         }
@@ -165,7 +162,7 @@ impl HealScope {
 }
 
 impl fmt::Display for Fault {
-    /// For example `pause node-3` or `cut node-1..node-2`.
+    /// For example `pause node-3` or `cut node-1 node-2`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Process(node, fault) => write!(f, "{} {node}", fault.action()),
@@ -200,8 +197,8 @@ pub enum FaultError {
     SameNode(NodeId),
     #[error("{0} is in two groups of the partition")]
     InTwoGroups(NodeId),
-    /// All nodes are in one group, or there is no group.
-    #[error("this partition separates no nodes: give two groups, or leave out a node")]
+    /// All nodes are in one group, or an end of a link has no node.
+    #[error("this fault separates no nodes from each other")]
     NothingSeparated,
     #[error(
         "a delay of {} is out of range: more than 0 and at most {}",

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use chronik_model::{NodeId, NodePorts};
-use chronik_supervisor::ClusterStatus;
+use chronik_supervisor::{ClusterHandle, ClusterStatus, UserDirs};
 
 use super::{Data, NODES};
 use crate::support::command::CommandResult;
@@ -72,6 +72,16 @@ impl LaunchedCluster {
         let mut words: Vec<&str> = words.split_whitespace().collect();
         words.extend(["--cluster", &self.name]);
         self.user.call(&words).await
+    }
+
+    pub(super) async fn handle(&self) -> ClusterHandle {
+        let dirs = UserDirs {
+            data_home: self.user.path("data"),
+            runtime: Some(self.user.path("run")),
+            temp: self.user.path("tmp"),
+        };
+        let name = self.name.parse().expect("the name is valid");
+        ClusterHandle::connect(&dirs, &name).await.unwrap()
     }
 
     pub(super) fn ports(&self, node: NodeId) -> NodePorts {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use chronik_client::admin::{self, Admin, ClusterView, NewTopic};
 use chronik_client::{BrokerAddress, BrokerProfile, bootstrap, http};
 use chronik_model::{NodeId, NodeStatus};
-use chronik_supervisor::{ClusterStatus, NodeView};
+use chronik_supervisor::{ClusterStatus, Fault, HealScope, LinkFault, NodeView};
 use launched::LaunchedCluster;
 
 use crate::support::command::CommandResult;
@@ -55,6 +55,37 @@ impl Cluster {
     /// Runs one command for this cluster and returns its data. Panics if the command fails.
     pub(crate) async fn run(&self, words: &str) -> serde_json::Value {
         self.try_run(words).await.data()
+    }
+
+    /// Injects a fault as a scenario does. Unlike a command, this returns before the cluster has reacted.
+    pub(crate) async fn inject(&self, fault: Fault) {
+        self.launched
+            .handle()
+            .await
+            .inject(fault, None)
+            .await
+            .unwrap();
+    }
+
+    /// Cuts one direction of a link, without waiting for the cluster's reaction.
+    pub(crate) async fn cut(&self, from: NodeId, to: NodeId) {
+        self.inject(Fault::Link(LinkFault::cut(from, to))).await;
+    }
+
+    /// Cuts a node off from the others, without waiting for the cluster's reaction.
+    pub(crate) async fn isolate(&self, node: NodeId) {
+        let fault = LinkFault::partition(vec![[node].into()], NODES);
+        self.inject(Fault::Link(fault)).await;
+    }
+
+    /// Ends the faults of all links, without waiting for the cluster's reaction. Nodes that are down stay down.
+    pub(crate) async fn heal_links(&self) {
+        self.launched
+            .handle()
+            .await
+            .heal(HealScope::Network)
+            .await
+            .unwrap();
     }
 
     /// Stops all nodes and the supervisor.

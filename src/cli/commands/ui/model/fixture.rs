@@ -96,6 +96,7 @@ pub(crate) fn cluster() -> ClusterStatus {
         engine: None,
         engine_version: None,
         storage_sync: None,
+        settings: Vec::new(),
         container_bootstrap: None,
         ephemeral: false,
         supervisor_pid: 4_000,

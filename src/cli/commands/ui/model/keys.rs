@@ -145,12 +145,7 @@ impl Model {
             'p' => NodeAction::Pause,
             'r' if node.pid.is_none() => NodeAction::Start,
             'r' => NodeAction::Restart,
-            'i' => {
-                let node = node.id;
-                let mut others = self.nodes();
-                others.retain(|other| *other != node);
-                return (!others.is_empty()).then_some(DashboardCommand::Isolate { node, others });
-            }
+            'i' if self.nodes().len() > 1 => return Some(DashboardCommand::Isolate(node.id)),
             _ => return None,
         };
         Some(DashboardCommand::Act(action, node.id))
@@ -224,7 +219,7 @@ mod tests {
         press_char(&mut model, '9');
         press_char(&mut model, '0');
         let isolate = command(press_char(&mut model, 'i'));
-        assert_eq!(isolate.cli_arguments(), "net partition 3 1,2");
+        assert_eq!(isolate.cli_arguments(), "net partition 3");
     }
 
     #[test]

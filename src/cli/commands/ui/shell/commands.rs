@@ -1,28 +1,25 @@
 //! Runs the commands and the scenarios that the user starts with keys. The commands go to the
 //! supervisor's control socket.
 
-use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use chronik_model::NodeId;
 use chronik_report::Conclusion;
 use chronik_scenarios::ScenarioError;
 use chronik_scenarios::runner::{
     CurrentRecorder, RunPlan, RunResult, Scenario, Target, run as run_to_end,
 };
 use chronik_scenarios::workload::{ProgressSnapshot, Recorder};
-use chronik_supervisor::{
-    ClusterHandle, ClusterName, ControlError, Fault, HealScope, LinkFault, Selector, load_spec,
-};
+use chronik_supervisor::{ClusterName, HealScope, Selector, load_spec};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::cli::commands::nodes;
 use crate::cli::commands::ui::command::DashboardCommand;
 use crate::cli::commands::ui::model::{CommandStatus, LastCommand, Message};
-use crate::cli::context::cluster::user_dirs;
+use crate::cli::commands::{net, nodes};
+use crate::cli::context::cluster::{Cluster, user_dirs};
+use crate::cli::context::faults::{self, FaultTarget};
 use crate::cli::output::outcome::Failure;
 use crate::cli::output::render::clock::time_of_day;
 
@@ -31,10 +28,9 @@ const POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs a dashboard command on the cluster `name`, and sends its result or error to `outbox`.
 pub(super) async fn run(name: ClusterName, command: DashboardCommand, outbox: Sender<Message>) {
-    let status = match request(&name, &command).await {
+    let status = match request(Cluster { name: name.clone() }, &command).await {
         Ok(result) => CommandStatus::Done(result),
-        Err(error) => {
-            let failure = Failure::from(error);
+        Err(failure) => {
             let hint = failure.hints.first();
             let hint = hint.map_or_else(String::new, |hint| format!("; {hint}"));
             CommandStatus::Failed(format!("{}{hint}", failure.message))
@@ -51,32 +47,32 @@ pub(super) async fn report(command: String, status: CommandStatus, outbox: &Send
     drop(outbox.send(Message::CommandEnded { at, command }).await);
 }
 
-async fn request(name: &ClusterName, command: &DashboardCommand) -> Result<String, ControlError> {
-    let handle = ClusterHandle::connect(&user_dirs(), name).await?;
-    match command {
+/// Returns the command's output and its warnings, in one line.
+async fn request(cluster: Cluster, command: &DashboardCommand) -> Result<String, Failure> {
+    let (text, warnings) = match command {
         DashboardCommand::Act(action, node) => {
             let select = Selector::Nodes(vec![*node]);
-            let acted = handle.apply_action(*action, select, None).await?;
-            let warnings = acted.warnings.iter().map(|warning| format!("; {warning}"));
-            Ok(nodes::describe_action(*action, &acted) + &warnings.collect::<String>())
+            let acted = faults::act(&cluster.connect().await?, *action, &select, None).await?;
+            let text = nodes::describe_action(*action, &select.role(), &acted);
+            (text, acted.warnings)
         }
-        DashboardCommand::Isolate { node, others } => {
-            let fault = isolation(*node, others);
-            let text = fault.to_string();
-            handle.inject(Fault::Link(fault), None).await?;
-            Ok(text)
+        DashboardCommand::Isolate(node) => {
+            let mut target = FaultTarget::connect(cluster).await?;
+            let fault = net::partition(&[Selector::Nodes(vec![*node])], &mut target).await?;
+            let outcome = target.inject(vec![fault], None).await?;
+            (outcome.text, outcome.warnings)
         }
         DashboardCommand::Heal => {
-            handle.heal(HealScope::All).await?;
-            Ok(String::from("all faults have ended"))
+            let outcome = faults::heal(&cluster.connect().await?, HealScope::All).await?;
+            (String::from("all faults have ended"), outcome.warnings)
         }
         DashboardCommand::Run(_) => unreachable!("`run_scenario` runs scenarios"),
-    }
-}
-
-fn isolation(node: NodeId, others: &[NodeId]) -> LinkFault {
-    let others = others.iter().copied().collect();
-    LinkFault::Partition(vec![BTreeSet::from([node]), others])
+    };
+    let lines: Vec<&str> = text
+        .lines()
+        .chain(warnings.iter().map(String::as_str))
+        .collect();
+    Ok(lines.join("; "))
 }
 
 /// Runs `scenario` on the cluster `name`, and sends its progress and result to the dashboard through `outbox`. When
@@ -138,16 +134,4 @@ fn status(result: Result<RunResult, ScenarioError>, seed: u64) -> CommandStatus 
     }
     let why = report.check.reasons.join("; ");
     CommandStatus::Failed(format!("{word} in {took:.1} s: {why} (--seed {seed})"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::cli::commands::net::parse_partition;
-
-    #[test]
-    fn isolating_a_node_keeps_the_other_nodes_connected() {
-        let fault = isolation(NodeId(2), &[NodeId(1), NodeId(3)]);
-        assert_eq!(fault, parse_partition(&["2", "1,3"]).unwrap());
-    }
 }

@@ -47,12 +47,12 @@ fn address(bootstrap: &str, room: usize) -> String {
 }
 
 fn facts(status: &ClusterStatus) -> String {
-    let leader = tables::leader(status);
+    let controller = tables::controller(status);
     let ready = status.ready_nodes();
     let links = if status.direct { "  direct links" } else { "" };
     let kind = if status.ephemeral { "  temporary" } else { "" };
     format!(
-        "  {leader}  {ready}/{} nodes ready{links}{kind}",
+        "  {controller}  {ready}/{} nodes ready{links}{kind}",
         status.nodes.len()
     )
 }

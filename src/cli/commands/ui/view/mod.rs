@@ -1,7 +1,7 @@
 //! Draws the dashboard from its model, without side effects.
 //!
 //! ```text
-//! chronik-dev  dev  ● ready  leader node-1 (term 1)  3/3 nodes ready
+//! chronik-dev  dev  ● ready  controller node-1 (term 1)  3/3 nodes ready
 //! ── nodes ──────────────────────────────────────────────────────────
 //! ── partitions ───────────────────── ── events ─────────────────────
 //! ── acks per 100 ms ────────────────────────────────────────────────
@@ -167,6 +167,11 @@ fn pane(theme: Theme, title: Line<'static>) -> Block<'static> {
 
 fn bold(text: impl Into<String>) -> Span<'static> {
     text.into().bold()
+}
+
+/// The number of terminal columns that `text` needs.
+fn text_width(text: &str) -> u16 {
+    u16::try_from(Span::raw(text).width()).unwrap_or(u16::MAX)
 }
 
 fn safe(text: &str) -> String {

@@ -8,13 +8,15 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Text};
 use ratatui::widgets::{Cell, Paragraph, Row, Table, TableState};
 
-use super::{Theme, bold, pane, safe};
+use super::{Theme, bold, pane, safe, text_width};
 use crate::cli::commands::ui::model::Model;
 use crate::cli::output::render::tables::{self, or_dash};
 use crate::cli::output::render::{Tone, format_count};
 
+#[derive(Clone, Copy)]
 struct Column {
     title: &'static str,
+    /// The usual width, so that the table does not shift with each figure. A longer text widens the column.
     width: u16,
     /// If space is short, the columns with the lowest ranks are kept. Ranks 0 to 2 contain words
     /// and are aligned left, the higher ranks contain numbers and are aligned right.
@@ -23,6 +25,15 @@ struct Column {
 }
 
 impl Column {
+    fn widened_for(self, model: &Model) -> Self {
+        let nodes = model.status().into_iter().flat_map(|status| &status.nodes);
+        let widths = nodes.map(|node| text_width(&(self.text)(model, node).1));
+        Self {
+            width: widths.fold(self.width, u16::max),
+            ..self
+        }
+    }
+
     fn align(&self) -> Alignment {
         match self.rank {
             0..3 => Alignment::Left,
@@ -46,14 +57,14 @@ const fn column(
 }
 
 const COLUMNS: [Column; 16] = [
-    column("NODE", 8, 0, |_, node| plain(node.name.as_str())),
+    column("NODE", 6, 0, |_, node| plain(node.name.as_str())),
     column("STATE", 11, 1, |_, node| {
         let (tone, word) = tables::node_state(node);
         (tone, word.to_owned())
     }),
-    column("ROLE", 9, 2, |_, node| role(node)),
+    column("ROLE", 12, 2, |_, node| role(node)),
     column("TERM", 4, 3, |_, node| plain(or_dash(node.term))),
-    column("LAG", 5, 4, |_, node| lag(node)),
+    column("LAG", 4, 4, |_, node| lag(node)),
     column("CPU", 5, 5, cpu),
     column("MEM", 6, 6, memory),
     column("KAFKA", 5, 7, |_, node| plain(node.ports.kafka.to_string())),
@@ -77,7 +88,7 @@ fn plain(text: impl Into<String>) -> (Tone, String) {
 
 fn role(node: &NodeView) -> (Tone, String) {
     match node.role {
-        Some(ReplicaRole::Leader) => (Tone::Good, String::from("★ leader")),
+        Some(ReplicaRole::Leader) => (Tone::Good, String::from("★ controller")),
         other => plain(tables::role_label(other)),
     }
 }
@@ -169,7 +180,7 @@ pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rec
 }
 
 fn table(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
-    let chosen = fitting(area.width);
+    let chosen = fitting(&COLUMNS.map(|column| column.widened_for(model)), area.width);
     let widths = chosen.iter().map(|column| Constraint::Length(column.width));
     let headers = chosen.iter().map(|column| {
         let title = Text::from(theme.span(Tone::Quiet, column.title));
@@ -198,9 +209,9 @@ fn table(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
 }
 
 /// The columns with the lowest ranks that fit, in display order.
-fn fitting(width: u16) -> Vec<&'static Column> {
+fn fitting(columns: &[Column], width: u16) -> Vec<Column> {
     const MARK: u16 = 2;
-    let mut ranked: Vec<&Column> = COLUMNS.iter().collect();
+    let mut ranked: Vec<&Column> = columns.iter().collect();
     ranked.sort_by_key(|column| column.rank);
     let mut used = MARK;
     let kept = ranked.iter().take_while(|column| {
@@ -209,7 +220,11 @@ fn fitting(width: u16) -> Vec<&'static Column> {
         used <= width + 1
     });
     let most = kept.count() as u8;
-    COLUMNS.iter().filter(|column| column.rank < most).collect()
+    columns
+        .iter()
+        .filter(|column| column.rank < most)
+        .copied()
+        .collect()
 }
 
 /// The startup phases that all nodes have passed; empty unless the cluster is starting.
@@ -228,7 +243,10 @@ fn phases(status: &ClusterStatus) -> String {
 fn wrong(status: &ClusterStatus) -> Vec<(Tone, String)> {
     let faults = status.faults.iter().map(|fault| {
         let ends = tables::describe_fault_duration(&status.cluster, fault);
-        (Tone::Doubt, format!("fault: {} ({ends})", fault.fault))
+        (
+            Tone::Doubt,
+            format!("fault {}: {} ({ends})", fault.id, safe(&fault.text)),
+        )
     });
     let died = status.nodes.iter().filter(|node| node.died).map(|node| {
         let how = node.exit.as_deref().unwrap_or("unknown exit status");
@@ -267,16 +285,23 @@ mod tests {
     #[test]
     fn the_node_table_keeps_the_most_important_columns_that_fit_the_width() {
         for width in 0..200 {
-            let chosen = fitting(width);
+            let chosen = fitting(&COLUMNS, width);
             let used: u16 = chosen.iter().map(|column| column.width + 1).sum();
             assert!(chosen.is_empty() || used <= width, "{width}");
         }
-        let titles: Vec<&str> = fitting(60).iter().map(|column| column.title).collect();
+        let titles: Vec<&str> = fitting(&COLUMNS, 60)
+            .iter()
+            .map(|column| column.title)
+            .collect();
         assert_eq!(
             titles,
             ["NODE", "STATE", "ROLE", "TERM", "LAG", "CPU", "MEM"]
         );
-        assert!(fitting(80).iter().any(|column| column.title == "RAFT"));
-        assert_eq!(fitting(200).len(), COLUMNS.len());
+        assert!(
+            fitting(&COLUMNS, 80)
+                .iter()
+                .any(|column| column.title == "RAFT")
+        );
+        assert_eq!(fitting(&COLUMNS, 200).len(), COLUMNS.len());
     }
 }

@@ -1,13 +1,14 @@
 //! Draws the partitions with a symbol for each replica, or only the leader if there are many nodes.
 
 use chronik_model::NodeId;
+use console::truncate_str;
 use indicatif::HumanCount;
 use ratatui::Frame;
 use ratatui::layout::{Alignment, Constraint, Rect};
-use ratatui::text::{Line, Text};
+use ratatui::text::{Line, Span, Text};
 use ratatui::widgets::{Cell, Row as TableRow, Table};
 
-use super::{Theme, bold, pane, safe};
+use super::{Theme, bold, pane, safe, text_width};
 use crate::cli::commands::ui::model::{Model, ReplicaCell, Row};
 use crate::cli::output::render::Tone;
 use crate::cli::output::render::tables::or_dash;
@@ -17,8 +18,8 @@ const LEGENDS: [&str; 2] = [
     "★ leader ● in sync ○ behind ✗ silent ",
     "★ leader ○ behind ",
 ];
-/// Minimum width of a partition's name.
-const NAME: u16 = 14;
+/// The width that a partition's name has before the columns of the replicas and the ISR get theirs.
+const MIN_NAME_WIDTH: u16 = 14;
 
 struct Column {
     title: String,
@@ -26,19 +27,29 @@ struct Column {
     text: CellText,
 }
 
+impl Column {
+    fn widened_for(self, rows: &[Row]) -> Self {
+        let widths = rows.iter().map(|row| text_width(&(self.text)(row).1));
+        Self {
+            width: widths.fold(self.width, u16::max),
+            ..self
+        }
+    }
+}
+
 type CellText = Box<dyn Fn(&Row) -> (Tone, String)>;
 
 /// Draws the table of partitions at the current scroll position.
 pub(super) fn draw(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
-    let columns = columns(&model.nodes(), area.width);
     let room = usize::from(area.height.saturating_sub(2));
     let skipped = model.scroll.min(model.rows.len().saturating_sub(room));
-    let rows = model
-        .rows
-        .iter()
-        .skip(skipped)
-        .take(room)
-        .map(|row| fields(row, &columns, theme));
+    let visible = &model.rows[skipped..model.rows.len().min(skipped + room)];
+    let columns = columns(&model.nodes(), visible, area.width);
+    let name_width = area.width.saturating_sub(total_width(&columns));
+    let rows = visible.iter().map(|row| {
+        let name = Cell::from(name(row, name_width, theme));
+        TableRow::new(std::iter::once(name).chain(cells(row, &columns, theme)))
+    });
     let widths = columns
         .iter()
         .map(|column| Constraint::Length(column.width));
@@ -89,44 +100,72 @@ fn with_legend(mut title: Line<'static>, model: &Model, theme: Theme, width: u16
     title
 }
 
-fn fields(row: &Row, columns: &[Column], theme: Theme) -> TableRow<'static> {
-    let name = if row.leader.is_none() {
-        theme.span(Tone::Bad, format!("✗ {}: no leader", safe(&row.name)))
-    } else {
-        theme.span(Tone::Plain, safe(&row.name))
-    };
-    let texts = columns.iter().map(|column| {
+/// The name of a partition, in at most `width` columns. Without a leader, it has a cross and, if they fit, these words.
+fn name(row: &Row, width: u16, theme: Theme) -> Span<'static> {
+    let name = safe(&row.name);
+    if row.leader.is_some() {
+        return theme.span(Tone::Plain, shortened(&name, width));
+    }
+    let in_words = format!("✗ {name}: no leader");
+    if text_width(&in_words) <= width {
+        return theme.span(Tone::Bad, in_words);
+    }
+    theme.span(Tone::Bad, shortened(&format!("✗ {name}"), width))
+}
+
+/// Leaves out the middle of a name that is too long. The end stays, because it has the number of the partition.
+fn shortened(name: &str, width: u16) -> String {
+    if text_width(name) <= width {
+        return name.to_owned();
+    }
+    let mut suffixes = name.char_indices().map(|(start, _)| &name[start..]);
+    let tail = suffixes.find(|tail| text_width(tail) <= width / 2);
+    let tail = tail.unwrap_or_default();
+    let head = truncate_str(name, (width - text_width(tail)).into(), "…");
+    format!("{head}{tail}")
+}
+
+fn cells(row: &Row, columns: &[Column], theme: Theme) -> impl Iterator<Item = Cell<'static>> {
+    columns.iter().map(move |column| {
         let (tone, text) = (column.text)(row);
         let text = Text::from(theme.span(tone, text));
         Cell::from(text.alignment(Alignment::Right))
-    });
-    TableRow::new(std::iter::once(Cell::from(name)).chain(texts))
+    })
 }
 
-/// The columns that fit. First come the replicas on each node or, if there are too many nodes, only
-/// the leader. In-sync replicas, high watermark and leader epoch follow.
-fn columns(nodes: &[NodeId], width: u16) -> Vec<Column> {
+/// The columns that fit beside the names of `rows`. First come the replicas on each node or, if there are too many nodes,
+/// only the leader, and then the in-sync replicas. The high watermark and the leader epoch get only the room that the
+/// whole names leave.
+fn columns(nodes: &[NodeId], rows: &[Row], width: u16) -> Vec<Column> {
     let mut columns = replicas(nodes);
-    let used = |columns: &[Column]| columns.iter().map(|column| column.width + 1).sum::<u16>();
-    if NAME + used(&columns) > width {
+    if MIN_NAME_WIDTH + total_width(&columns) > width {
         columns = vec![column("LEADER", 8, |row| {
             (Tone::Plain, or_dash(row.leader))
         })];
     }
-    let figures = [
-        column("ISR", 5, in_sync),
-        column("RECORDS", 11, |row| {
-            let end = u64::try_from(row.high_watermark).unwrap_or(0);
-            (Tone::Plain, HumanCount(end).to_string())
-        }),
-        column("TERM", 4, |row| (Tone::Plain, row.term.to_string())),
-    ];
-    for figure in figures {
-        if NAME + used(&columns) + figure.width < width {
+    let names = rows.iter().map(|row| text_width(&row.name));
+    let whole_names = names.fold(MIN_NAME_WIDTH, u16::max);
+    let records = column("RECORDS", 9, |row| {
+        let end = u64::try_from(row.high_watermark).unwrap_or(0);
+        (Tone::Plain, HumanCount(end).to_string())
+    });
+    let term = column("TERM", 4, |row| (Tone::Plain, row.term.to_string()));
+    for (figure, name_width) in [
+        (column("ISR", 5, in_sync), MIN_NAME_WIDTH),
+        (records, whole_names),
+        (term, whole_names),
+    ] {
+        let figure = figure.widened_for(rows);
+        if name_width + total_width(&columns) + figure.width < width {
             columns.push(figure);
         }
     }
     columns
+}
+
+/// With the space before each column.
+fn total_width(columns: &[Column]) -> u16 {
+    columns.iter().map(|column| column.width + 1).sum()
 }
 
 /// One column for each node, headed by its number.

@@ -275,7 +275,9 @@ fn crowd() -> Model {
         replica
     };
     model.apply(sample(vec![node(1, (0..200).map(replica).collect())]));
-    (0..25).for_each(|_| drop(press(&mut model, KeyCode::Down)));
+    for _ in 0..25 {
+        press(&mut model, KeyCode::Down);
+    }
     model
 }
 
@@ -323,8 +325,31 @@ fn drawing_never_panics_at_any_terminal_size() {
 #[test]
 fn the_dashboard_shows_node_states_and_roles_in_a_60_column_terminal() {
     let picture = picture(&killed(), (60, 24));
-    for word in ["node-2", "○ exited", "★ leader", "kill 2", "degraded"] {
+    for word in ["node-2", "○ exited", "★ controller", "kill 2", "degraded"] {
         assert!(picture.contains(word), "{word} is not in\n{picture}");
+    }
+}
+
+#[test]
+fn the_dashboard_shows_the_number_of_each_partition_and_whole_figures_at_any_width() {
+    let mut model = ready().0;
+    let mut long = node_status(1, 0, &[2, 3]);
+    long.partitions = [0, 1, 12]
+        .map(|index| partition("shop.orders.created.by-customer.v2", index, 1, 0))
+        .into();
+    model.apply(sample(vec![long]));
+    let mut busy = cluster();
+    busy.nodes[0].term = Some(1_234_567);
+    status(&mut model, busy);
+    for width in [60, 80, 100, 120] {
+        let picture = picture(&model, (width, 40));
+        for text in ["v2/0 ", "v2/1 ", "v2/12 ", " 1234567 "] {
+            assert!(picture.contains(text), "{text} is not in\n{picture}");
+        }
+    }
+    for width in [80, 100] {
+        let picture = picture(&ready().0, (width, 40));
+        assert!(picture.contains("__consumer_offsets/0 "), "{picture}");
     }
 }
 

@@ -74,9 +74,7 @@ async fn a_one_way_link_cut_drops_data_regardless_of_which_node_opened_the_conne
     let cluster = Cluster::new(2).await;
     let (mut one_dialed, mut two_accepted) = cluster.connected(ONE, TWO).await;
     let (mut two_dialed, mut one_accepted) = cluster.connected(TWO, ONE).await;
-    cluster
-        .relays
-        .set_faults(&[&LinkFault::Cut { from: ONE, to: TWO }]);
+    cluster.relays.set_faults(&[&LinkFault::cut(ONE, TWO)]);
 
     write_text(&mut one_dialed, "lost").await;
     write_text(&mut one_accepted, "lost").await;
@@ -100,10 +98,7 @@ async fn a_network_partition_and_a_link_cut_can_be_active_at_the_same_time() {
     let (mut third, mut second) = cluster.connected(THREE, TWO).await;
     let groups = LinkFault::Partition(vec![[ONE, TWO].into(), [THREE].into()]);
 
-    let cut = LinkFault::Cut {
-        from: THREE,
-        to: TWO,
-    };
+    let cut = LinkFault::cut(THREE, TWO);
     cluster.relays.set_faults(&[&groups, &cut]);
     write_text(&mut one, "together").await;
     expect_text(&mut two, "together").await;
@@ -122,7 +117,7 @@ async fn a_network_partition_and_a_link_cut_can_be_active_at_the_same_time() {
 async fn unblocking_one_link_keeps_another_link_blocked() {
     let cluster = Cluster::new(3).await;
     let (mut one, mut two) = cluster.connected(ONE, TWO).await;
-    let [stays, ends] = [TWO, THREE].map(|to| LinkFault::Cut { from: ONE, to });
+    let [stays, ends] = [TWO, THREE].map(|to| LinkFault::cut(ONE, to));
     for _ in 0..100 {
         cluster.relays.set_faults(&[&stays, &ends]);
         write_text(&mut one, "lost").await;
@@ -136,18 +131,12 @@ async fn unblocking_one_link_keeps_another_link_blocked() {
 async fn confirming_that_a_relay_drops_traffic_succeeds_only_if_the_link_is_cut() {
     let cluster = Cluster::new(2).await;
     let probe = cluster.relays.probes(&chronik_model::Engine::Own).remove(0);
-    let slow = LinkFault::Slow {
-        a: ONE,
-        b: TWO,
-        delay: Duration::from_mins(1),
-    };
+    let slow = LinkFault::slow(ONE, TWO, Duration::from_mins(1));
     for faults in [&[][..], &[&slow]] {
         cluster.relays.set_faults(faults);
         let proof = probe.confirm(LinkEffect::Drop).await;
         assert!(matches!(proof, Err(LinkProbeError::NotHeld)), "{proof:?}");
     }
-    cluster
-        .relays
-        .set_faults(&[&LinkFault::Cut { from: ONE, to: TWO }]);
+    cluster.relays.set_faults(&[&LinkFault::cut(ONE, TWO)]);
     probe.confirm(LinkEffect::Drop).await.unwrap();
 }

@@ -116,37 +116,37 @@ public final class Cluster implements AutoCloseable {
 
     /** Sends SIGKILL to nodes, such as "2" or "leader:orders/0". */
     public List<Long> kill(String selector) {
-        return signal("kill", selector);
+        return injectPerNode("kill", selector);
     }
 
     /** Stops nodes gracefully. */
     public List<Long> stop(String selector) {
-        return signal("stop", selector);
+        return injectPerNode("stop", selector);
     }
 
     /** Sends SIGSTOP to nodes. */
     public List<Long> pause(String selector) {
-        return signal("pause", selector);
+        return injectPerNode("pause", selector);
     }
 
-    /** Separates groups of nodes, such as "1" and "2,3". */
+    /** Cuts off each group of nodes, such as "leader:orders/0" or "1,2". The other nodes stay together. */
     public long partition(String... groups) {
         return inject(List.of("net", "partition"), groups);
     }
 
-    /** Drops all traffic in one direction. An end is a node, "client", or "client:NAME". */
+    /** Drops all traffic in one direction. An end selects nodes, or is "client" or "client:NAME". */
     public long cut(String sender, String receiver) {
-        return inject(List.of("net", "cut", sender + ".." + receiver));
+        return inject(List.of("net", "cut", sender, receiver));
     }
 
     /** Delays the traffic between two ends, in each direction. */
     public long slow(String one, String other, Duration delay) {
-        return inject(List.of("net", "slow", one + "=" + other, delay.toMillis() + "ms"));
+        return inject(List.of("net", "slow", one, other, delay.toMillis() + "ms"));
     }
 
     /** Resets existing and new connections between two ends. */
     public long resetConnections(String one, String other) {
-        return inject(List.of("net", "reset", one + "=" + other));
+        return inject(List.of("net", "reset", one, other));
     }
 
     /** Executes requests such as "produce", and loses their responses; one by default. */
@@ -164,22 +164,22 @@ public final class Cluster implements AutoCloseable {
         return inject(List.of("net", "deliver-late", api), requests.flags());
     }
 
-    /** Makes each sync of a running node take longer. */
-    public long slowDisk(String selector, Duration delay) {
-        return inject(List.of("disk", "slow", selector, delay.toMillis() + "ms"));
+    /** Makes each sync of running nodes take longer. */
+    public List<Long> slowDisk(String selector, Duration delay) {
+        return injectPerNode("disk", "slow", selector, delay.toMillis() + "ms");
     }
 
-    /** Leaves a running node no space for records. */
-    public long fillDisk(String selector) {
-        return inject(List.of("disk", "fill", selector));
+    /** Leaves running nodes no space for records. */
+    public List<Long> fillDisk(String selector) {
+        return injectPerNode("disk", "fill", selector);
     }
 
-    /** Deletes all data of a node that is down. */
+    /** Deletes all data of nodes that are down. */
     public void loseDisk(String selector) {
         command("disk", "lose", selector);
     }
 
-    /** Damages the write-ahead log of a node that is down. */
+    /** Damages the write-ahead logs of nodes that are down. */
     public void damageDisk(String selector) {
         command("disk", "damage", selector);
     }
@@ -247,7 +247,6 @@ public final class Cluster implements AutoCloseable {
     JsonNode command(List<String> words, String... flags) {
         JsonNode result = data(run(words, flags));
         result.path("fault_ids").forEach(id -> ownFaults.push(id.asLong()));
-        if (result.has("fault")) ownFaults.push(result.path("id").asLong());
         return result;
     }
 
@@ -264,9 +263,9 @@ public final class Cluster implements AutoCloseable {
         topics.forEach(topic -> topic.setUp(this));
     }
 
-    private List<Long> signal(String action, String selector) {
+    private List<Long> injectPerNode(String... words) {
         var faults = new ArrayList<Long>();
-        command(action, selector).path("fault_ids").forEach(id -> faults.add(id.asLong()));
+        command(words).path("fault_ids").forEach(id -> faults.add(id.asLong()));
         return faults;
     }
 

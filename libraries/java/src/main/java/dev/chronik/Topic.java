@@ -49,7 +49,7 @@ public final class Topic {
                 create(cluster);
                 return;
             } catch (ChronikException error) {
-                if (cluster.command("faults").isEmpty()) failures++;
+                if (cluster.command("status").path("faults").isEmpty()) failures++;
                 if (failures == MAX_FAILURES_WITHOUT_FAULT || Instant.now().isAfter(deadline)) throw error;
             }
             LockSupport.parkNanos(RETRY_INTERVAL.toNanos());

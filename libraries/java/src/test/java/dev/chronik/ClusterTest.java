@@ -70,14 +70,14 @@ class ClusterTest {
     @ExtendWith(ChronikExtension.class)
     void eachFaultHasAMethod(Cluster cluster) {
         cluster.heal(cluster.pause("1").get(0));
-        cluster.heal(cluster.slowDisk("1", Duration.ofMillis(5)));
+        cluster.heal(cluster.slowDisk("1", Duration.ofMillis(5)).get(0));
         cluster.heal(cluster.deliverLate("end-txn", Requests.ANY));
         cluster.fillDisk("1");
         cluster.stop("3");
         cluster.damageDisk("3");
         cluster.loseDisk("3");
         cluster.pause("2");
-        cluster.partition("1", "2,3");
+        cluster.partition("1");
         cluster.slow("client", "1", Duration.ofMillis(5));
         cluster.resetConnections("1", "3");
         cluster.loseResponse("produce", Requests.ANY);
@@ -87,12 +87,12 @@ class ClusterTest {
                 "disk-full node-1",
                 "stop node-3",
                 "pause node-2",
-                "partition node-1 | node-2,node-3",
-                "slow client=node-1 5ms",
-                "reset node-1=node-3",
+                "partition node-1 node-2,node-3",
+                "slow client node-1 5ms",
+                "reset node-1 node-3",
                 "lose-response produce",
                 "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2");
-        assertEquals(expected, cluster.command("faults").findValuesAsText("fault"));
+        assertEquals(expected, cluster.command("status").path("faults").findValuesAsText("fault"));
     }
 
     @AfterAll

@@ -16,6 +16,8 @@ use self::subnet::Subnet;
 
 /// In an ACL, this stands for every host. As the name of a literal pattern, it stands for every resource.
 pub const WILDCARD: &str = "*";
+/// In an ACL, this stands for every principal.
+const EVERYONE: &str = "User:*";
 /// The name of the only resource of the type [`ResourceType::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
 
@@ -246,7 +248,7 @@ impl Acl {
     }
 
     fn applies_to(&self, client: &AclClient) -> bool {
-        (self.principal == client.principal || self.principal.0 == "User:*")
+        (self.principal == client.principal || self.principal.0 == EVERYONE)
             && (self.host == WILDCARD
                 || self.host.parse() == Ok(client.host)
                 || Subnet::parse(&self.host).is_some_and(|subnet| subnet.contains(client.host)))

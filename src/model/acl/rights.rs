@@ -1,4 +1,7 @@
 //! Decides whether the ACLs allow an action.
+//!
+//! One request can name 100,000 resources, so a decision must not read all ACLs. They are sorted by their pattern and then
+//! by their principal, and a decision looks up only those of its resource and its client.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,7 +9,8 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Acl, Action, Denial, Operation, PatternType, Permission, Principal, ResourceType, WILDCARD,
+    Acl, Action, Denial, EVERYONE, Operation, PatternType, Permission, Principal, ResourcePattern,
+    ResourceType, WILDCARD,
 };
 
 /// A client that is not a super user.
@@ -28,11 +32,12 @@ pub struct Rights<'a> {
 impl<'a> Rights<'a> {
     /// An action is allowed if an ACL allows it and none denies it.
     pub fn allows(self, action: Action<'_>) -> bool {
-        if self.acls_of(action).next().is_none() {
+        let patterns = self.patterns_of(action);
+        if patterns.is_empty() {
             return self.client.may_act_without_acl;
         }
-        self.find(Permission::Deny, action).is_none()
-            && self.find(Permission::Allow, action).is_some()
+        let find = |permission| self.find(&patterns, permission, action.operation);
+        find(Permission::Deny).is_none() && find(Permission::Allow).is_some()
     }
 
     /// Explains an action that is not allowed.
@@ -45,7 +50,13 @@ impl<'a> Rights<'a> {
         Denial {
             is_administrative,
             needed: Acl::allowing(self.client.principal.clone(), action),
-            denied_by: self.find(Permission::Deny, action).cloned(),
+            denied_by: self
+                .find(
+                    &self.patterns_of(action),
+                    Permission::Deny,
+                    action.operation,
+                )
+                .cloned(),
         }
     }
 
@@ -66,20 +77,106 @@ impl<'a> Rights<'a> {
             .any(|allow| !denying.iter().any(|deny| overrides(deny, allow)))
     }
 
-    /// The ACLs of the action's resource, for all principals and operations.
-    fn acls_of(self, action: Action<'_>) -> impl Iterator<Item = &'a Acl> {
-        self.acls.iter().filter(move |acl| {
-            acl.pattern.resource_type == action.resource_type && acl.pattern.includes(action.name)
+    /// The patterns that include the action's resource, and that have an ACL for any principal.
+    fn patterns_of(self, action: Action<'_>) -> Vec<&'a ResourcePattern> {
+        let wildcard = (WILDCARD, PatternType::Literal);
+        let literal = (action.name, PatternType::Literal);
+        let prefixes = self
+            .prefixes_of(action)
+            .map(|name| (name, PatternType::Prefixed));
+        [wildcard, literal]
+            .into_iter()
+            .chain(prefixes)
+            .filter_map(|(name, pattern_type)| {
+                let pattern = ResourcePattern {
+                    resource_type: action.resource_type,
+                    name: name.to_owned(),
+                    pattern_type,
+                };
+                let lowest = lowest_acl(pattern, "");
+                let found = &self.acls.range(&lowest..).next()?.pattern;
+                (*found == lowest.pattern).then_some(found)
+            })
+            .collect()
+    }
+
+    /// The prefixes of the action's name that a pattern has as its name, the longest first.
+    ///
+    /// As in Kafka's StandardAuthorizer, each step finds the last name that does not sort after the remaining text. No
+    /// further prefix can be longer than the part that these two share.
+    fn prefixes_of(self, action: Action<'_>) -> impl Iterator<Item = &str> {
+        let mut rest = action.name;
+        std::iter::from_fn(move || {
+            while !rest.is_empty() {
+                let name = self.last_name_up_to(action.resource_type, rest)?;
+                let shared = shared_prefix(rest, name);
+                if shared == name {
+                    rest = &shared[..shared.floor_char_boundary(shared.len().saturating_sub(1))];
+                    return Some(shared);
+                }
+                rest = shared;
+            }
+            None
         })
     }
 
-    fn find(self, permission: Permission, action: Action<'_>) -> Option<&'a Acl> {
-        self.acls_of(action).find(|acl| {
-            acl.permission == permission
-                && acl.applies_to(self.client)
-                && acl.covers(action.operation)
-        })
+    fn last_name_up_to(self, resource_type: ResourceType, name: &str) -> Option<&'a str> {
+        let next_name = ResourcePattern {
+            resource_type,
+            name: format!("{name}\0"),
+            pattern_type: PatternType::Literal,
+        };
+        let found = &self
+            .acls
+            .range(..lowest_acl(next_name, ""))
+            .next_back()?
+            .pattern;
+        (found.resource_type == resource_type).then_some(&found.name)
     }
+
+    /// The first ACL with one of the `patterns` that gives the client this permission for the operation.
+    fn find(
+        self,
+        patterns: &[&ResourcePattern],
+        permission: Permission,
+        operation: Operation,
+    ) -> Option<&'a Acl> {
+        let principals = [self.client.principal.0.as_str(), EVERYONE];
+        patterns
+            .iter()
+            .flat_map(|pattern| principals.map(|principal| self.acls_of(pattern, principal)))
+            .flatten()
+            .filter(|acl| {
+                acl.permission == permission && acl.applies_to(self.client) && acl.covers(operation)
+            })
+            .min()
+    }
+
+    fn acls_of(self, pattern: &ResourcePattern, principal: &str) -> impl Iterator<Item = &'a Acl> {
+        self.acls
+            .range(lowest_acl(pattern.clone(), principal)..)
+            .take_while(move |acl| acl.pattern == *pattern && acl.principal.0 == principal)
+    }
+}
+
+/// No ACL with this pattern and principal sorts before the result.
+fn lowest_acl(pattern: ResourcePattern, principal: &str) -> Acl {
+    Acl {
+        pattern,
+        principal: Principal(principal.to_owned()),
+        host: String::new(),
+        operation: Operation::All,
+        permission: Permission::Deny,
+    }
+}
+
+fn shared_prefix<'a>(text: &'a str, other: &str) -> &'a str {
+    let equal_bytes = text
+        .bytes()
+        .zip(other.bytes())
+        .take_while(|(own, other)| own == other)
+        .count();
+    &text[..text.floor_char_boundary(equal_bytes)]
 }
 
 /// Whether `deny` includes every resource that `allow` does.

@@ -2,6 +2,10 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::LazyLock;
 
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+
 use super::Operation::{All, Describe, Read, Write};
 use super::*;
 
@@ -112,4 +116,71 @@ fn a_denial_names_the_acl_to_add_or_the_one_to_remove() {
     ));
     let [advice] = remedies(Read.group("*")).try_into().unwrap();
     assert!(advice.ends_with("give it another name"));
+}
+
+/// Every text of up to three of these letters. Two of the letters begin with the same byte.
+fn short_names() -> Vec<String> {
+    let mut names = vec![String::new()];
+    for index in 0..1 + 4 + 16 {
+        let longer = ['*', 'a', 'ä', 'ö'].map(|letter| format!("{}{letter}", names[index]));
+        names.extend(longer);
+    }
+    names
+}
+
+fn random_acl(names: &[String], random: &mut StdRng) -> Acl {
+    let resource_type = *[ResourceType::Topic, ResourceType::Group]
+        .choose(random)
+        .unwrap();
+    Acl {
+        pattern: ResourcePattern {
+            resource_type,
+            name: names[1..].choose(random).unwrap().clone(),
+            pattern_type: *PatternType::VALUES.choose(random).unwrap(),
+        },
+        principal: Principal::user(["alice", "alice2", "al", "*"].choose(random).unwrap()),
+        host: (*["*", "127.0.0.1", "10.0.0.1"].choose(random).unwrap()).to_owned(),
+        operation: *[All, Read, Write].choose(random).unwrap(),
+        permission: *Permission::VALUES.choose(random).unwrap(),
+    }
+}
+
+#[test]
+fn a_lookup_decides_as_a_scan_of_all_acls_does() {
+    let names = short_names();
+    let client = &AclClient {
+        may_act_without_acl: true,
+        ..ALICE.clone()
+    };
+    for seed in 0..200 {
+        let mut random = StdRng::seed_from_u64(seed);
+        let acls = &(0..seed).map(|_| random_acl(&names, &mut random)).collect();
+        let rights = Rights { acls, client };
+        for action in names
+            .iter()
+            .flat_map(|name| [Read.topic(name), Read.group(name)])
+        {
+            let of_resource: Vec<&Acl> = acls
+                .iter()
+                .filter(|acl| {
+                    acl.pattern.resource_type == action.resource_type
+                        && acl.pattern.includes(action.name)
+                })
+                .collect();
+            let first = |permission| {
+                of_resource.iter().copied().find(|acl| {
+                    acl.permission == permission && acl.applies_to(client) && acl.covers(Read)
+                })
+            };
+            let denial = first(Permission::Deny);
+            let is_allowed =
+                of_resource.is_empty() || (denial.is_none() && first(Permission::Allow).is_some());
+            assert_eq!(rights.allows(action), is_allowed, "seed {seed}: {action:?}");
+            assert_eq!(
+                rights.denial(action).denied_by.as_ref(),
+                denial,
+                "seed {seed}: {action:?}"
+            );
+        }
+    }
 }

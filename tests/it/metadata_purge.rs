@@ -8,6 +8,7 @@ use chronik_model::{GroupId, NodeId};
 
 use crate::produce;
 use crate::support::cluster::{Cluster, Data, NODES, SOON};
+use crate::support::user::{User, base};
 use crate::support::wait::until;
 
 /// The metadata log then gets a snapshot every few entries.
@@ -126,4 +127,39 @@ async fn topics_and_records_survive_a_lost_disk_and_a_kill_after_purges() {
         cluster.in_sync("orders").await;
     }
     cluster.assert_no_panic();
+}
+
+#[test]
+fn repair_starts_without_topics_if_every_snapshot_of_the_metadata_is_damaged() {
+    for nodes in [1, 3] {
+        let user = User::new();
+        let up = format!(
+            "chronik-dev up -d --nodes {nodes} --port-base {} --set {SMALL_SEGMENTS}",
+            base()
+        );
+        user.script(&format!(
+            "{up}; for number in $(seq 25); do chronik-dev topic create old-$number; done; chronik-dev down"
+        ));
+        let snapshots = format!(
+            "{}/node-*/data/groups/metadata/*.state*",
+            user.cluster().display()
+        );
+        user.script(&format!(
+            "for file in {snapshots}; do echo damage > $file; done"
+        ));
+
+        user.script(&format!("{up} --wait none"));
+        user.expect(
+            "chronik-dev repair",
+            0,
+            "the topics that this log lacks are lost",
+        );
+        user.expect("chronik-dev repair --accept-loss", 0, "no topic is left");
+        user.script("chronik-dev topic create old-1; echo new | chronik-dev produce old-1");
+        user.script(&format!("chronik-dev down; {up}"));
+        assert_eq!(
+            user.script("chronik-dev consume old-1 --from-beginning"),
+            "new\n"
+        );
+    }
 }

@@ -330,16 +330,21 @@ impl Progress {
 }
 
 fn not_ready(cluster: &Cluster, message: String) -> Failure {
-    Failure::new(Exit::NotReady, "NOT_READY", message).hint(format!(
-        "`{}` shows paused nodes and network faults; end them, and repeat this command",
-        cluster.command_line("status")
-    ))
+    Failure::new(Exit::NotReady, "NOT_READY", message)
+        .hint(format!(
+            "if `{}` shows paused nodes or network faults, end them, and repeat this command",
+            cluster.command_line("status")
+        ))
+        .hint(format!(
+            "otherwise `{}` shows what the nodes are doing",
+            cluster.command_line("logs")
+        ))
 }
 
 fn shown(cluster: &Cluster, groups: &[StuckGroup], reports: &ReplicaReports) -> Outcome {
     let mut lines: Vec<String> = groups.iter().map(line).collect();
     if groups.iter().any(|stuck| stuck.group == "metadata") {
-        lines.push("note: partitions may lose records too; the nodes can tell that only after the metadata is repaired".into());
+        lines.push("note: the topics that this log lacks are lost. Other partitions may lose records too; the nodes can tell that only after the metadata is repaired".into());
     }
     lines.extend(unanswered_note(reports));
     let accept = cluster.command_line("repair --accept-loss");

@@ -103,6 +103,13 @@ fn may_be_elected(group: &RaftGroup) -> bool {
     group.can_campaign() && group.voter_sets().iter().all(exists)
 }
 
+/// Whether a replica has a vote, but no entries. Raft does not initialize such a group, so if all replicas have lost their
+/// entries, one must force the voters.
+fn has_only_a_vote(group: &RaftGroup) -> bool {
+    let state = group.log().state();
+    state.last.is_none() && state.vote.is_some_and(|vote| vote.term > 0)
+}
+
 /// Runs the background task that recovers this node's replicas after a lost or damaged disk, until shutdown.
 ///
 /// Such a replica may have lost entries that it had acked. The task asks the other Raft voters where their logs end, so
@@ -239,7 +246,7 @@ impl Recoverer {
         let mut groups = self.cluster.groups.all();
         groups.retain(|group| {
             let id = group.id();
-            if id.is_metadata()
+            if (id.is_metadata() && !has_only_a_vote(group))
                 || may_be_elected(group)
                 || self.cluster.leadership(id).leader.is_some()
             {
@@ -307,9 +314,17 @@ impl Recoverer {
         replica: &RecoveringReplica,
         accepts: AcceptLoss,
     ) -> Option<RecoveryTarget> {
+        // The only voter continues with the entries that it has left. Without any of the metadata, it would lose all topics.
+        let loses_all_topics = |target: &RecoveryTarget| {
+            let own = &replica.own;
+            group.id().is_metadata()
+                && target.may_lose_records
+                && own.recovery == RecoveryState::Damaged
+                && own.last.is_none()
+        };
         let conclusion = replica
             .recovery_target()
-            .filter(|_| replica.own.recovery.needs_log_ends());
+            .filter(|target| replica.own.recovery.needs_log_ends() && !loses_all_topics(target));
         match accepts {
             AcceptLoss::Loss if conclusion.is_none() && self.is_blocked(group.id(), replica) => {
                 // Each recorded loss raises the term, so a repetition would interrupt the election.

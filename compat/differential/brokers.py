@@ -35,6 +35,7 @@ AUTHORIZER_SETTINGS = [
     "super.users=User:ANONYMOUS",
     "auto.create.topics.enable=true",
 ]
+MECHANISMS = ["PLAIN", "SCRAM-SHA-256"]
 # Each of these settings gets a pair of brokers.
 AUTHORIZERS = ["allow.everyone.if.no.acl.found=false", "allow.everyone.if.no.acl.found=true"]
 
@@ -78,7 +79,7 @@ def add_own_listener(ours):
     ours.sasl_port = free_port()
     users = ", ".join(f'{user} = "{PASSWORD}"' for user in HOSTS)
     security = f'[security]\nprotocol = "PLAINTEXT"\nusers = {{ {users} }}\n'
-    listener = f'[listeners.users]\nprotocol = "SASL_PLAINTEXT"\nsasl = ["PLAIN"]\nports = [{ours.sasl_port}]\n'
+    listener = f'[listeners.users]\nprotocol = "SASL_PLAINTEXT"\nsasl = {MECHANISMS}\nports = [{ours.sasl_port}]\n'
     ours.write("chronik.toml", security + listener)
 
 
@@ -86,8 +87,12 @@ def add_kafka_listener(kafka):
     """Gives Kafka a changed copy of its engine file."""
     kafka.sasl_port = free_port()
     users = " ".join(f'user_{user}="{PASSWORD}"' for user in HOSTS)
-    module = f"org.apache.kafka.common.security.plain.PlainLoginModule required {users};"
-    sasl = f"sasl.enabled.mechanisms=PLAIN\nlistener.name.users.plain.sasl.jaas.config={module}\n"
+    modules = "org.apache.kafka.common.security"
+    sasl = (
+        f"sasl.enabled.mechanisms={','.join(MECHANISMS)}\n"
+        f"listener.name.users.plain.sasl.jaas.config={modules}.plain.PlainLoginModule required {users};\n"
+        f"listener.name.users.scram-sha-256.sasl.jaas.config={modules}.scram.ScramLoginModule required;\n"
+    )
     additions = {
         "CLIENT:PLAINTEXT": ",USERS:SASL_PLAINTEXT",
         "CLIENT://127.0.0.1:{kafka}": f",USERS://127.0.0.1:{kafka.sasl_port}",

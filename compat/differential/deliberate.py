@@ -231,6 +231,23 @@ DELIBERATE = [
         is_lasting=False,
     ),
     Deliberate(
+        "deletion-of-an-internal-topic",
+        "A request to delete `__consumer_offsets` or `__transaction_state` gets INVALID_REQUEST. Kafka deletes the "
+        "topic, and with it all groups or transactions. To remove all groups here, run `chronik-dev reset`.",
+        lambda step, ours, kafka: (
+            step["operation"] == "delete_offsets_topic" and errors(ours, kafka) == ("INVALID_REQUEST", None)
+        ),
+    ),
+    Deliberate(
+        "several-scram-extensions",
+        "A SCRAM login may have several extensions, in any order. Kafka may reorder them and drops a repeated one "
+        "before it checks the proof, and then refuses the right password.",
+        lambda step, ours, kafka: (
+            step.get("extensions", "").count(",") > 1 and errors(ours, kafka) == (None, "SASL_AUTHENTICATION_FAILED")
+        ),
+        is_lasting=False,
+    ),
+    Deliberate(
         "malformed-acl",
         "An ACL with the value UNKNOWN, ANY or MATCH gets INVALID_REQUEST, and a filter with UNKNOWN matches nothing. "
         "Kafka closes the connection, or returns UNKNOWN_SERVER_ERROR. Its own clients do not send these values.",

@@ -33,9 +33,11 @@ COMPACTION = {
     **dict.fromkeys(["list_offsets", "list_offsets_of_all_records"], 1),
 }
 COMPACTION_ARGUMENTS = {"topic": st.just(COMPACTED), "partition": st.just(0), **batches.STORED_BATCH}
+# These operations would end each sequence, so only stored sequences have them.
+ALWAYS_DIFFERENT = {"delete_offsets_topic"}
 # The seeds take turns with these weights of operations. With all operations at once, few sequences would get far.
 WEIGHTS = [
-    {name: 1 for name in OPERATIONS if name not in acls.ONLY_WITH_AUTHORIZER},
+    {name: 1 for name in OPERATIONS if name not in acls.ONLY_WITH_AUTHORIZER | ALWAYS_DIFFERENT},
     {
         "produce": 10,
         **dict.fromkeys(["produce_idempotently", "fetch", "list_offsets", "list_offsets_of_all_records"], 4),

@@ -102,6 +102,19 @@ def delete_topic(client, topic, version):
     return delete(client, topic, version)
 
 
+@operation()
+def delete_offsets_topic(client):
+    """The next sequence creates the topic again."""
+    name = "__consumer_offsets"
+
+    def is_listed():
+        return name in [topic.name for topic in client.call("Metadata", 9, topics=None).topics]
+
+    code = client.call("DeleteTopics", 5, topic_names=[name], timeout_ms=10_000).responses[0].error_code
+    assert code or until(lambda: not is_listed()), f"{name} is still listed"
+    return {"error": error(code)}
+
+
 @operation(topic=TOPICS, partitions=st.sampled_from([2, 1]))
 def create_topic_again(client, topic, partitions):
     delete(client, topic)

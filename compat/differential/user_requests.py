@@ -14,7 +14,7 @@ from kio.schema.get_telemetry_subscriptions import v0 as subscriptions
 from kio.schema.push_telemetry import v0 as telemetry
 from kio.schema.share_group_heartbeat import v1 as share_heartbeat
 
-from . import acls, batches, groups, server_assigned
+from . import acls, batches, groups, server_assigned, users
 from .client import PASSWORD, PendingResponse, error, log_in, mostly, until, versions
 from .principals import observe, request, user_operation
 from .producers import OLD, describe_transaction, identity, session_of
@@ -485,6 +485,17 @@ def request_api_versions(client):
 def request_login(client, user, password, mechanism, version):
     with client.connect_to_sasl_port(user or "bob") as connection:
         return {"error": log_in(connection, user or "unknown", password, mechanism, version)}
+
+
+@user_operation(
+    "SaslHandshake",
+    "SaslAuthenticate",
+    password=mostly(PASSWORD, "wrong"),
+    extensions=st.sampled_from(["", ",tokenauth=false", ",tokenauth=true", ",a=b=c", ",a", ",a=", ",1=a"]),
+)
+def request_scram_login(client, user, password, extensions):
+    host = user or "bob"
+    return {"error": users.log_in_with_scram(client, host, users.create_scram_user(client, host), password, extensions)}
 
 
 @user_operation("GetTelemetrySubscriptions", "PushTelemetry")

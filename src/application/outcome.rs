@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_client::raw_json::for_each_part;
 use chronik_model::rule::Side;
 use chronik_protocol::records::{
     BatchHeader, Marker, Record, RecordError, TransactionResult, records,
@@ -304,11 +305,22 @@ fn without_fraction(json: &str) -> String {
 
 /// The field of a JSON object with this name, or the element of an array with this index.
 pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a RawValue> {
-    if let Ok(elements) = serde_json::from_str::<Vec<&RawValue>>(json) {
-        return elements.get(name.parse::<usize>().ok()?).copied();
-    }
-    let fields: HashMap<String, &RawValue> = serde_json::from_str(json).ok()?;
-    fields.get(name).copied()
+    let wanted_index = name.parse::<usize>().ok();
+    let mut index = 0;
+    let mut found = None;
+    let search = for_each_part(json, |part| {
+        let is_wanted = match part.name {
+            Some(quoted) => {
+                serde_json::from_str::<String>(quoted.get()).is_ok_and(|own| own == name)
+            }
+            None => wanted_index == Some(index),
+        };
+        if is_wanted {
+            found = Some(part.value);
+        }
+        index += 1;
+    });
+    search.ok().and(found)
 }
 
 /// Converts a record key to text. A key that is not UTF-8 gets escapes such as `\xff`, so that different binary keys

@@ -41,7 +41,11 @@ enum ResetTarget {
 /// `POST /_ui/chores`.
 pub(super) async fn run(browser: Browser, request: Request) -> Result<Json<()>> {
     let chore = serde_json::from_slice(&json_body(request).await?)?;
-    let admin = browser.connect().await?;
+    let admin = match chore {
+        // A verdict would take the new offsets for commits of the group's consumers. `group reset` is not recorded either.
+        Chore::ResetGroup { .. } => browser.connect().await?,
+        _ => browser.connect_recorded().await?,
+    };
     match chore {
         Chore::CreateTopic { topic, partitions } => {
             let topic = NewTopic {
@@ -89,6 +93,9 @@ async fn reset_group(admin: &ClusterAdmin, name: &str, to: ResetTarget) -> Resul
         return Err(BrowseError::ActiveGroup);
     }
     let topics: BTreeSet<String> = group.partitions.into_iter().map(|row| row.topic).collect();
+    if topics.is_empty() {
+        return Err(BrowseError::NoOffsets);
+    }
     for topic in topics {
         let offsets: BTreeMap<u32, i64> = admin
             .offset_ranges(&topic, None)

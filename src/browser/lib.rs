@@ -3,6 +3,9 @@
 //! This crate may use `registry`, `client`, `ports` and the crates below them. It knows a cluster only through Kafka
 //! requests and the Schema Registry, so any process can serve the page, for any engine. The page's search view calls
 //! `_search` on the same port.
+//!
+//! The page reads from the nodes' own ports, so a recording has none of its reads. It writes and deletes through the
+//! ports of all other clients, so that a verdict knows of these changes.
 
 mod chores;
 mod cluster;
@@ -27,7 +30,7 @@ use chronik_client::admin::{
     BrokerAddresses, ClusterAdmin, ConfigEntry, ConfigSource, GroupDescription, OffsetRanges,
     TopicSize, topic_sizes,
 };
-use chronik_client::{CallError, ErrorCode};
+use chronik_client::{CallError, ErrorCode, PAGE_CLIENT_ID};
 use chronik_model::acl::Principal;
 use chronik_ports::http::{BodyError, Login, WorkerError, WorkerThreads, read_body};
 use chronik_registry::client::{EncodeError, RegistryCallError, RegistryClient};
@@ -44,18 +47,32 @@ const READ_TIMEOUT: Duration = Duration::from_secs(8);
 struct Browser {
     cluster_name: String,
     brokers: BrokerAddresses,
+    /// The same brokers, behind the relays if the cluster has any.
+    recorded_brokers: BrokerAddresses,
     registry: Option<RegistryClient>,
     workers: WorkerThreads,
 }
 
-/// The routes of the page and its data. `brokers` must list all brokers, node 1 first.
+/// The routes of the page and its data. `brokers` must list all brokers, node 1 first, and `advertised_ports` the port
+/// that each of them names in its metadata.
 pub fn router(
     cluster_name: &str,
     brokers: BrokerAddresses,
+    advertised_ports: impl IntoIterator<Item = u16>,
     registry: Option<RegistryClient>,
 ) -> Router {
+    let recorded = brokers
+        .all()
+        .iter()
+        .zip(advertised_ports)
+        .map(|(broker, port)| {
+            let mut profile = broker.profile().clone();
+            profile.client_id = PAGE_CLIENT_ID;
+            profile.on_loopback(port)
+        });
     let browser = Browser {
         cluster_name: cluster_name.to_owned(),
+        recorded_brokers: BrokerAddresses::Direct(recorded.collect()),
         brokers,
         registry,
         workers: WorkerThreads::new(STACK_BYTES),
@@ -88,6 +105,10 @@ enum BrowseError {
     NoGroup,
     #[error("the group has members; stop its consumers first")]
     ActiveGroup,
+    #[error(
+        "the group has no offsets, or no ACL lets the user of this page describe its topics; another user can log in at /_login"
+    )]
+    NoOffsets,
     #[error("the cluster has no Schema Registry")]
     NoRegistry,
     #[error("the filter is too long")]
@@ -135,7 +156,9 @@ impl IntoResponse for BrowseError {
             Self::Denied => StatusCode::FORBIDDEN,
             Self::NotJson => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Body(error) => error.status(),
-            Self::InternalTopic | Self::CompactedTopic | Self::ActiveGroup => StatusCode::CONFLICT,
+            Self::InternalTopic | Self::CompactedTopic | Self::ActiveGroup | Self::NoOffsets => {
+                StatusCode::CONFLICT
+            }
             Self::Broker(error) if !error.is_retriable() => StatusCode::BAD_REQUEST,
             Self::NoTopic | Self::NoGroup | Self::NoPartition(_) | Self::NoRegistry => {
                 StatusCode::NOT_FOUND
@@ -231,14 +254,14 @@ impl FromRequestParts<Self> for Browser {
         parts: &mut Parts,
         state: &Self,
     ) -> std::result::Result<Self, Infallible> {
+        let principal = match parts.extensions.get() {
+            Some(Login::SuperUser) => return Ok(state.clone()),
+            Some(Login::User(principal)) => principal,
+            None => &Principal::anonymous(),
+        };
         let mut browser = state.clone();
-        match parts.extensions.get() {
-            Some(Login::SuperUser) => {}
-            Some(Login::User(principal)) => browser.brokers = browser.brokers.acting_as(principal),
-            None => {
-                browser.brokers = browser.brokers.acting_as(&Principal::anonymous());
-            }
-        }
+        browser.brokers = browser.brokers.acting_as(principal);
+        browser.recorded_brokers = browser.recorded_brokers.acting_as(principal);
         Ok(browser)
     }
 }
@@ -246,6 +269,11 @@ impl FromRequestParts<Self> for Browser {
 impl Browser {
     async fn connect(&self) -> Result<ClusterAdmin> {
         Ok(timeout(READ_TIMEOUT, self.brokers.connect()).await??)
+    }
+
+    /// For the requests that change a topic or its records.
+    async fn connect_recorded(&self) -> Result<ClusterAdmin> {
+        Ok(timeout(READ_TIMEOUT, self.recorded_brokers.connect()).await??)
     }
 }
 

@@ -51,7 +51,7 @@ async fn send(browser: Browser, query: ProduceQuery, record: InputRecord) -> Res
     let encoder = timeout(READ_TIMEOUT, Encoder::of_topic(registry, &query.topic)).await??;
     let record = encoder.encode(record)?;
 
-    let admin = browser.connect().await?;
+    let admin = browser.connect_recorded().await?;
     let partitions = partition_count(&admin, &query.topic)?;
     let partition = record.choose_partition(rand::random(), partitions);
     if partition >= partitions {

@@ -6,7 +6,8 @@
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, AlterPartitionReassignmentsRequest,
-    AlterPartitionReassignmentsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
+    AlterPartitionReassignmentsResponse, AlterUserScramCredentialsRequest,
+    AlterUserScramCredentialsResponse, ApiKey, ApiVersionsRequest, ApiVersionsResponse,
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, CreateAclsRequest, CreateAclsResponse, CreatePartitionsRequest,
     CreatePartitionsResponse, CreateTopicsRequest, CreateTopicsResponse, DeleteAclsRequest,
@@ -65,6 +66,8 @@ apis! {
         AlterPartitionReassignmentsResponse;
     ListPartitionReassignments 0 ListPartitionReassignmentsRequest
         ListPartitionReassignmentsResponse;
+    AlterUserScramCredentials 0 AlterUserScramCredentialsRequest
+        AlterUserScramCredentialsResponse;
     ApiVersions 3 ApiVersionsRequest ApiVersionsResponse;
     ConsumerGroupDescribe 0 ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
     ConsumerGroupHeartbeat 1 ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;

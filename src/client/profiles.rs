@@ -18,12 +18,17 @@ use super::ClientError;
 use super::admin::resolve;
 use super::tls::Transport;
 
+const CLIENT_ID: &str = "chronik-dev";
+/// The client id with which the browser page writes and deletes. The relays record this client, but no fault hits it.
+pub const PAGE_CLIENT_ID: &str = "chronik-dev-page";
+
 /// Gets the address of a broker and the cluster id that it reports, and says whether it is the expected broker.
 pub type IdentityCheck =
     Arc<dyn Fn(SocketAddr, Option<String>) -> BoxFuture<'static, bool> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct BrokerProfile {
+    pub client_id: &'static str,
     /// By API key: the highest version that works, if the broker offers higher ones.
     pub max_versions: BTreeMap<i16, i16>,
     pub identity: Option<IdentityCheck>,
@@ -75,6 +80,7 @@ impl BrokerProfile {
     /// Without TLS and SASL, for a cluster of which only addresses are known.
     pub fn anonymous() -> Self {
         Self {
+            client_id: CLIENT_ID,
             max_versions: BTreeMap::new(),
             identity: None,
             observer: None,

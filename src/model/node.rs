@@ -58,6 +58,16 @@ impl NodeSpec {
         ids
     }
 
+    /// The port that this node advertises for each node, node 1 first.
+    pub fn advertised_ports(&self) -> Vec<u16> {
+        let own = self.advertised_port.unwrap_or(self.ports.kafka);
+        let port_of = |node| {
+            let peer = self.peers.iter().find(|peer| peer.id == node);
+            peer.map_or(own, |peer| peer.kafka_port)
+        };
+        self.node_ids().into_iter().map(port_of).collect()
+    }
+
     /// Number of nodes that form a majority of the cluster.
     pub fn majority(&self) -> usize {
         self.node_ids().len() / 2 + 1

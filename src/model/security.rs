@@ -1,8 +1,9 @@
 //! The listeners of a cluster: how their clients authenticate (SASL), and how their connections are encrypted (TLS).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
+use std::pin::Pin;
 
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
@@ -33,6 +34,34 @@ impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[hidden]")
     }
+}
+
+/// What a client of an HTTP port logs in with.
+#[derive(Debug, Clone)]
+pub struct Credentials {
+    pub user: String,
+    pub password: Secret,
+}
+
+impl Credentials {
+    pub fn are(&self, user: &str, password: &Secret) -> bool {
+        self.user == user && password.matches(self.password.0.as_bytes())
+    }
+}
+
+/// Checks the logins of an HTTP port.
+pub trait PasswordCheck: fmt::Debug + Send + Sync {
+    fn check<'a>(&'a self, credentials: &'a Credentials) -> PendingLogin<'a>;
+}
+
+pub type PendingLogin<'a> = Pin<Box<dyn Future<Output = Result<(), LoginError>> + Send + 'a>>;
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LoginError {
+    #[error("the user or the password is missing or wrong")]
+    Refused,
+    #[error("the brokers cannot check the password: {0}")]
+    Unavailable(String),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -202,6 +231,19 @@ impl SecurityOptions {
         std::iter::once(&self.main)
             .chain(named)
             .chain(self.container_ports.values())
+    }
+
+    /// The mechanisms whose passwords count for search and the browser page: those of all listeners. In a cluster without
+    /// SASL they are those of SCRAM, so that an administrator can still change the users.
+    pub fn login_mechanisms(&self) -> BTreeSet<Mechanism> {
+        let offered: BTreeSet<_> = self
+            .all_listeners()
+            .flat_map(|listener| listener.mechanisms.iter().copied())
+            .collect();
+        if offered.is_empty() {
+            return BTreeSet::from([Mechanism::ScramSha256, Mechanism::ScramSha512]);
+        }
+        offered
     }
 
     /// Whether the cluster has one listener, which is PLAINTEXT, and protects nothing.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::Router;
+use chronik_client::passwords::BrokerPasswords;
 use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
 use chronik_ports::LimitReports;
 use chronik_ports::http::Access;
@@ -224,12 +225,7 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
         Access::default(),
     )?;
     if let Some(port) = cluster.spec().ports.search {
-        serve(
-            port,
-            &tasks,
-            search_routes,
-            Access::for_records(&cluster.spec().security),
-        )?;
+        serve(port, &tasks, search_routes, search_access(cluster.spec()))?;
     }
     report(&NodeReport::Bound);
     Ok(Node {
@@ -347,6 +343,11 @@ async fn start_metadata_group(
         .map_err(|error| FatalError::io("cannot start the replica of the metadata log", &error))?;
     cluster.groups.insert(group);
     Ok(())
+}
+
+fn search_access(spec: &NodeSpec) -> Access {
+    let passwords = BrokerPasswords::new(&spec.all_ports, &spec.security, &spec.settings);
+    Access::for_records(&spec.security, Arc::new(passwords))
 }
 
 fn serve(port: u16, tasks: &TaskTracker, routes: Router, access: Access) -> Result<(), FatalError> {

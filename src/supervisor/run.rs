@@ -9,8 +9,10 @@
 
 use std::future::Future;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use chronik_client::passwords::BrokerPasswords;
 use chronik_model::ClusterSpec;
 use chronik_ports::http::{self, Access, Router};
 use tokio::signal::unix::{SignalKind, signal};
@@ -166,7 +168,12 @@ fn start_http_servers(
         .map_err(system("start the Schema Registry"))?;
     let mut servers = JoinSet::from_iter(registry);
     let mut listeners = chronik_ports::bind_loopback(spec.ports.page)?;
-    let mut access = Access::for_records(&spec.security);
+    let passwords = Arc::new(BrokerPasswords::new(
+        &spec.ports.nodes,
+        &spec.security,
+        &spec.node_settings(),
+    ));
+    let mut access = Access::for_records(&spec.security, passwords.clone());
     if let Some(listener) = spec
         .containers
         .iter()
@@ -175,7 +182,7 @@ fn start_http_servers(
         listeners.push(chronik_ports::bind_address(
             (listener.address, spec.ports.page).into(),
         )?);
-        access = Access::for_records_beside(&listener.security, &spec.security);
+        access = Access::for_records_beside(&listener.security, &spec.security, passwords);
         access.container_hosts = Some(spec.container_hosts());
     }
     servers.spawn(http::serve(listeners, (setup.page_routes)(spec), access));

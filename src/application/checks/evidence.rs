@@ -74,6 +74,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             .saturating_add(RECONNECT_BACKOFF);
     let mut batches = traffic.batches.iter().filter(|batch| {
         during.contains(&batch.ended)
+            && !traffic.is_page(batch.client)
             && !traffic.may_have_been_denied(batch)
             && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
     });

@@ -61,17 +61,24 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
     let acks = lost::LastAcks::new(&recording.traffic);
     let ends = torn_transaction::RequestedEnds::new(&recording.traffic);
     Producer::all(recording).into_iter().map(move |producer| {
-        let mut problems = vec![
-            duplicates::check(&producer, &mut stored),
-            fetches.consumed_again(producer.client),
-            fetches.skipped_offsets(producer.client),
-            stuck::check(recording, producer.client),
-            lost::check_deleted_topics(&producer),
-        ];
-        problems.extend(unacked::check(&producer, &stored, recording));
-        problems.extend(lost::check(&producer, &acks));
-        problems.extend(torn_transaction::check(&producer, &ends));
-        problems.extend(weak_settings::check(&producer));
+        let mut problems = Vec::new();
+        if recording.traffic.is_page(producer.client) {
+            // The page sends each record once, and shows the result to its user. So only the cluster can be at fault.
+            problems.push(lost::check_deleted_topics(&producer));
+            problems.extend(lost::check(&producer, &acks));
+        } else {
+            problems.extend([
+                duplicates::check(&producer, &mut stored),
+                fetches.consumed_again(producer.client),
+                fetches.skipped_offsets(producer.client),
+                stuck::check(recording, producer.client),
+                lost::check_deleted_topics(&producer),
+            ]);
+            problems.extend(unacked::check(&producer, &stored, recording));
+            problems.extend(lost::check(&producer, &acks));
+            problems.extend(torn_transaction::check(&producer, &ends));
+            problems.extend(weak_settings::check(&producer));
+        }
         CheckedClient {
             summary: summary(&producer, &stored, &fetches),
             problems: problems.into_iter().flatten().collect(),

@@ -22,7 +22,8 @@ async function request(path, { body, timeout = REQUEST_TIMEOUT_MS, parse = JSON.
   }).catch(() => { throw new Error("the cluster does not answer"); });
   const text = await response.text();
   if (response.ok) return parse(text);
-  const reason = response.headers.get("content-type")?.includes("json") ? JSON.parse(text).error.reason : text;
+  const failure = response.headers.get("content-type")?.includes("json") ? JSON.parse(text) : { message: text };
+  const reason = failure.error?.reason ?? failure.message;
   throw Object.assign(new Error(reason), { status: response.status });
 }
 

@@ -64,7 +64,12 @@ fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
         &BrokerProfile::of_node(&spec.security, &spec.settings),
     );
     let registry = RegistryClient::of(&spec.all_ports, &spec.security);
-    let page = chronik_browser::router(name, brokers.clone(), registry.clone());
+    let page = chronik_browser::router(
+        name,
+        brokers.clone(),
+        spec.advertised_ports(),
+        registry.clone(),
+    );
     let search = chronik_search::router(name, brokers, registry, &spec.settings);
     chronik_node::run(spec, search.merge(page))
 }

@@ -65,7 +65,10 @@ fn page_routes(spec: &ClusterSpec) -> Router {
     } else {
         chronik_search::disabled_router()
     };
-    search.merge(chronik_browser::router(&spec.name, brokers, registry))
+    let advertised = spec.node_ids().map(|node| spec.port_in_metadata(node));
+    search.merge(chronik_browser::router(
+        &spec.name, brokers, advertised, registry,
+    ))
 }
 
 /// Reports on stdout, to the process that launched the supervisor, why the cluster cannot start.

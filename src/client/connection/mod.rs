@@ -37,7 +37,7 @@ use super::error::ClientError;
 use super::profiles::{BrokerAddress, ResponseObserver};
 use super::tls::Stream;
 
-const CLIENT_ID: &str = "chronik-dev";
+const SOFTWARE_NAME: &str = "chronik-dev";
 /// Capacity of the write queue, and of the queue of requests that wait for a response.
 const QUEUE: usize = 1024;
 /// Minimum free buffer space before a read, so that one buffer can hold many small responses.
@@ -102,15 +102,23 @@ impl Connection {
     }
 
     async fn authenticate(&self, token: Secret, timeout: Duration) -> Result<(), ClientError> {
-        let handshake = SaslHandshakeRequest::default().with_mechanism(OWN_MECHANISM.into());
         let message = self.broker.profile().own_message(&token);
-        let proof = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-        if self.call(handshake, timeout).await?.error_code == 0
-            && self.call(proof, timeout).await?.error_code == 0
-        {
+        if self.log_in(message, timeout).await? {
             return Ok(());
         }
         Err(other_cluster(self.addr()))
+    }
+
+    /// Sends a message of our own SASL mechanism, and returns whether the broker accepts it.
+    pub(crate) async fn log_in(
+        &self,
+        message: String,
+        timeout: Duration,
+    ) -> Result<bool, ClientError> {
+        let handshake = SaslHandshakeRequest::default().with_mechanism(OWN_MECHANISM.into());
+        let proof = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
+        Ok(self.call(handshake, timeout).await?.error_code == 0
+            && self.call(proof, timeout).await?.error_code == 0)
     }
 
     /// Connects to a broker and negotiates the API versions (KIP-35). Fails if the broker is unreachable, or if
@@ -168,7 +176,7 @@ impl Connection {
         let mut task = JoinSet::new();
         task.spawn(carry(broker.socket, stream, outgoing, Arc::clone(&end)));
         Self {
-            client_id: CLIENT_ID,
+            client_id: broker.profile().client_id,
             broker: broker.clone(),
             queue,
             correlation: AtomicI32::new(0),
@@ -304,7 +312,7 @@ pub(crate) async fn with_timeout<T, E: From<ClientError>>(
 /// The first request on a connection: it names the client and asks for the supported versions.
 fn greeting() -> ApiVersionsRequest {
     ApiVersionsRequest::default()
-        .with_client_software_name(StrBytes::from_static_str(CLIENT_ID))
+        .with_client_software_name(StrBytes::from_static_str(SOFTWARE_NAME))
         .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_client::relay_header::RelayHeader;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::acl::Principal;
-use chronik_model::security::{Mechanism, OWN_MECHANISM, Security};
+use chronik_model::security::{Mechanism, OWN_MECHANISM, Secret, Security};
 use chronik_model::{MissingFeature, Refusal};
 use chronik_protocol::frame::{self, FrameError, RequestHead};
 use kafka_protocol::ResponseError;
@@ -19,18 +19,14 @@ use kafka_protocol::messages::{
     ApiKey, RequestKind, ResponseKind, SaslAuthenticateResponse, SaslHandshakeRequest,
     SaslHandshakeResponse,
 };
-use rsasl::callback::{Context, Request, SessionCallback, SessionData};
-use rsasl::mechanisms::scram::properties::ScramStoredPassword;
-use rsasl::prelude::{Mechname, SASLConfig, SASLServer, SessionError};
-use rsasl::validate::NoValidation;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::connection::CloseReason;
 use super::handlers::{HandlerContext, api_versions};
+use super::passwords;
+use super::scram_exchange::ClientFirst;
 use super::session::Session;
-use crate::cluster::Cluster;
-use crate::metadata::scram::ScramCredential;
 
 /// Far more than a token of PLAIN or SCRAM needs. This memory is outside the budget for requests.
 const MAX_FRAME_BYTES: u32 = 16 << 10;
@@ -115,13 +111,13 @@ async fn authenticate<'a>(
 }
 
 /// Responds to a SaslHandshake among the other requests. Only our own clients may send one there, so that they are the
-/// super user on a listener without SASL.
+/// super user on a listener without SASL, or to have a password checked.
 pub(super) fn late_handshake(
     cx: &HandlerContext,
     request: &SaslHandshakeRequest,
 ) -> SaslHandshakeResponse {
     let response = SaslHandshakeResponse::default();
-    if &*request.mechanism == OWN_MECHANISM && cx.cluster.spec().security.has_authorizer {
+    if &*request.mechanism == OWN_MECHANISM && !cx.cluster.spec().security.is_off() {
         return response;
     }
     report_missing_mechanism(cx, &request.mechanism);
@@ -129,14 +125,14 @@ pub(super) fn late_handshake(
 }
 
 /// Responds to the SaslAuthenticate request that follows [`late_handshake`].
-pub(super) fn late_token(
+pub(super) async fn late_token(
     cx: &HandlerContext,
     session: &Session,
     token: &[u8],
 ) -> SaslAuthenticateResponse {
     let security = &cx.cluster.spec().security;
     let response = SaslAuthenticateResponse::default();
-    if security.has_authorizer && session.accept_own_token(token, security) {
+    if !security.is_off() && session.accept_own_token(token, &cx.cluster).await {
         return response;
     }
     response.with_error_code(ResponseError::IllegalSaslState.code())
@@ -167,7 +163,10 @@ impl SaslExchange<'_, '_> {
         let mechanism = self.negotiate().await?;
         let token = self.read_token().await?;
         let last_token = match mechanism {
-            ChosenMechanism::OwnToken => session.accept_own_token(&token, security).then(Vec::new),
+            ChosenMechanism::OwnToken => session
+                .accept_own_token(&token, &self.cx.cluster)
+                .await
+                .then(Vec::new),
             ChosenMechanism::Standard(Mechanism::Plain) => {
                 plain_user(&token, security).map(|user| {
                     session.principal = Principal::user(user);
@@ -250,34 +249,19 @@ impl SaslExchange<'_, '_> {
         first: &[u8],
         session: &mut Session,
     ) -> Result<Option<Vec<u8>>, CloseReason> {
-        let Some(user) = scram_user(first) else {
+        let Some(first) = ClientFirst::parse(first) else {
             return Ok(None);
         };
-        let Some(credential) = find_credential(&self.cx.cluster, mechanism, &user).await else {
+        let Some(credential) =
+            passwords::scram_credential(&self.cx.cluster, mechanism, &first.user).await
+        else {
             return Ok(None);
         };
-        session.principal = Principal::user(&user);
-        let config = SASLConfig::builder()
-            .with_defaults()
-            .with_callback(credential)
-            .expect("the defaults are valid");
-        let name = mechanism.to_string();
-        let mut server = SASLServer::<NoValidation>::new(config)
-            .start_suggested(Mechname::parse(name.as_bytes()).expect("the name is valid"))
-            .expect("both SCRAM mechanisms are compiled in");
-        let mut step = |token: &[u8]| {
-            let mut response = Vec::new();
-            server
-                .step(Some(token), &mut response)
-                .ok()
-                .map(|_| response)
-        };
-        let Some(challenge) = step(first) else {
-            return Ok(None);
-        };
-        self.send_token(challenge).await?;
-        // The last step also succeeds after a wrong proof, and then writes `e=`.
-        Ok(step(&self.read_token().await?).filter(|response| response.starts_with(b"v=")))
+        session.principal = Principal::user(&first.user);
+        let challenge = first.challenge(credential, &Secret::random().0);
+        self.send_token(challenge.message.clone().into()).await?;
+        let last = self.read_token().await?;
+        Ok(challenge.verify(mechanism, &last).map(String::into_bytes))
     }
 
     async fn read_token(&mut self) -> Result<Bytes, CloseReason> {
@@ -351,58 +335,5 @@ impl SaslExchange<'_, '_> {
     async fn write(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
         self.stream.write_all(bytes).await?;
         Ok(self.stream.flush().await?)
-    }
-}
-
-/// The user that SCRAM's first message names, as in `n,,n=alice,r=nonce`.
-fn scram_user(first: &[u8]) -> Option<String> {
-    let mut fields = str::from_utf8(first).ok()?.split(',').skip(1);
-    let acts_as = fields.next()?;
-    let user = fields.next()?.strip_prefix("n=")?;
-    if !acts_as.is_empty() && acts_as.strip_prefix("a=") != Some(user) {
-        return None;
-    }
-    Some(user.replace("=2C", ",").replace("=3D", "="))
-}
-
-async fn find_credential(
-    cluster: &Cluster,
-    mechanism: Mechanism,
-    user: &str,
-) -> Option<ScramCredential> {
-    // Another node may just have changed the user. Without a majority, the local state decides.
-    Box::pin(cluster.confirm_metadata()).await;
-    if let Some(changed) = cluster
-        .image()
-        .scram_users
-        .get(user)
-        .and_then(|changes| changes.get(&mechanism))
-    {
-        return changed.clone();
-    }
-    let password = cluster
-        .spec()
-        .security
-        .password_of(user.as_bytes())?
-        .clone();
-    tokio::task::spawn_blocking(move || ScramCredential::of_password(mechanism, &password))
-        .await
-        .ok()
-}
-
-impl SessionCallback for ScramCredential {
-    fn callback(
-        &self,
-        _: &SessionData,
-        _: &Context,
-        request: &mut Request,
-    ) -> Result<(), SessionError> {
-        let stored = ScramStoredPassword::new(
-            self.iterations,
-            &self.salt,
-            &self.stored_key,
-            &self.server_key,
-        );
-        request.satisfy::<ScramStoredPassword>(&stored).map(drop)
     }
 }

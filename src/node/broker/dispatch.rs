@@ -346,7 +346,9 @@ impl RequestTask {
             RequestKind::ApiVersions(it) => api_versions::handle(version, &it).into(),
             RequestKind::SaslHandshake(it) => authentication::late_handshake(cx, &it).into(),
             RequestKind::SaslAuthenticate(it) => {
-                authentication::late_token(cx, &self.session, &it.auth_bytes).into()
+                authentication::late_token(cx, &self.session, &it.auth_bytes)
+                    .await
+                    .into()
             }
             RequestKind::Metadata(it) => metadata::handle(cx, version, &it).await.into(),
             RequestKind::ListOffsets(it) => list_offsets::handle(cx, version, &it).await.into(),

@@ -5,7 +5,9 @@ use std::sync::OnceLock;
 
 use chronik_model::NodeSpec;
 use chronik_model::acl::{AclClient, Principal};
-use chronik_model::security::Security;
+
+use super::passwords;
+use crate::cluster::Cluster;
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -33,20 +35,31 @@ impl Session {
         }
     }
 
-    /// Checks a message of our own SASL mechanism: the token, a zero byte, and a principal or nothing for the super user.
-    /// Returns whether it is accepted.
-    pub(super) fn accept_own_token(&self, message: &[u8], security: &Security) -> bool {
-        let Some((token, principal)) = str::from_utf8(message)
-            .ok()
-            .and_then(|text| text.split_once('\0'))
-        else {
+    /// Checks a message of our own SASL mechanism, and returns whether it is accepted.
+    ///
+    /// Zero bytes separate its parts: the token, a principal or nothing for the super user, and optionally the password
+    /// of that principal. Search and the browser page send the password once for each HTTP request.
+    pub(super) async fn accept_own_token(&self, message: &[u8], cluster: &Cluster) -> bool {
+        let mut parts = str::from_utf8(message).unwrap_or_default().splitn(3, '\0');
+        let (Some(token), Some(principal)) = (parts.next(), parts.next()) else {
             return false;
         };
+        if !cluster.spec().security.token.matches(token.as_bytes()) {
+            return false;
+        }
+        if let Some(password) = parts.next() {
+            let Some(user) = principal.strip_prefix("User:") else {
+                return false;
+            };
+            if !passwords::is_right(cluster, user, password).await {
+                return false;
+            }
+        }
         let own_client = match principal {
             "" => OwnClient::SuperUser,
             _ => OwnClient::ActingAs(Principal(principal.to_owned())),
         };
-        security.token.matches(token.as_bytes()) && self.own_client.set(own_client).is_ok()
+        self.own_client.set(own_client).is_ok()
     }
 
     pub(super) fn is_own_client(&self) -> bool {

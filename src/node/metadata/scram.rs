@@ -6,6 +6,7 @@ use std::num::NonZeroU32;
 use chronik_model::security::{Mechanism, Secret};
 use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
+use subtle::ConstantTimeEq;
 
 /// By mechanism, the credentials that AlterUserScramCredentials has set for a user. `None` is a deletion, which also
 /// hides the password of the project file.
@@ -59,17 +60,52 @@ impl ScramCredential {
 
     /// Salts a password, which takes some milliseconds.
     pub(crate) fn of_password(mechanism: Mechanism, password: &Secret) -> Self {
+        Self::with_salt(
+            mechanism,
+            password,
+            &rand::random::<[u8; 16]>(),
+            Self::MIN_ITERATIONS,
+        )
+    }
+
+    pub(crate) fn with_salt(
+        mechanism: Mechanism,
+        password: &Secret,
+        salt: &[u8],
+        iterations: u32,
+    ) -> Self {
         let (algorithm, derivation) = algorithms(mechanism);
-        let salt = rand::random::<[u8; 16]>();
         let mut salted = vec![0; algorithm.digest_algorithm().output_len()];
-        let iterations = NonZeroU32::new(Self::MIN_ITERATIONS).expect("the constant is positive");
-        pbkdf2::derive(
-            derivation,
-            iterations,
-            &salt,
-            password.0.as_bytes(),
-            &mut salted,
-        );
-        Self::of_salted(mechanism, iterations.get(), &salt, &salted)
+        let rounds = NonZeroU32::new(iterations).expect("a credential has at least MIN_ITERATIONS");
+        pbkdf2::derive(derivation, rounds, salt, password.0.as_bytes(), &mut salted);
+        Self::of_salted(mechanism, iterations, salt, &salted)
+    }
+
+    /// Whether the credential was made from this password. This takes some milliseconds.
+    pub(crate) fn is_of(&self, mechanism: Mechanism, password: &Secret) -> bool {
+        let derived = Self::with_salt(mechanism, password, &self.salt, self.iterations);
+        derived.stored_key.ct_eq(&self.stored_key).into()
+    }
+
+    /// Checks a client's proof for the `signed` messages of a login. Returns the server's signature of them; `None` if the
+    /// proof is wrong.
+    pub(crate) fn answer_proof(
+        &self,
+        mechanism: Mechanism,
+        signed: &str,
+        proof: &[u8],
+    ) -> Option<hmac::Tag> {
+        let (algorithm, _) = algorithms(mechanism);
+        let sign = |key: &[u8]| hmac::sign(&hmac::Key::new(algorithm, key), signed.as_bytes());
+        let client_signature = sign(&self.stored_key);
+        let client_key: Vec<u8> = proof
+            .iter()
+            .zip(client_signature.as_ref())
+            .map(|(proof_byte, signature_byte)| proof_byte ^ signature_byte)
+            .collect();
+        let stored_key = digest::digest(algorithm.digest_algorithm(), &client_key);
+        let is_right = proof.len() == client_key.len()
+            && bool::from(stored_key.as_ref().ct_eq(&self.stored_key));
+        is_right.then(|| sign(&self.server_key))
     }
 }

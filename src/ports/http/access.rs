@@ -13,12 +13,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use chronik_model::acl::Principal;
-use chronik_model::security::{ListenerSecurity, OWN_MECHANISM, Secret, Security};
+use chronik_model::security::{
+    Credentials, ListenerSecurity, LoginError, OWN_MECHANISM, PasswordCheck, PendingLogin, Secret,
+    Security,
+};
 
 const FOREIGN_HOST: &str = "only requests to localhost, 127.0.0.1 or [::1] are allowed\n";
 const FOREIGN_PAGE: &str = "requests from other web pages are not allowed\n";
 /// Clients of the Schema Registry show only an error in this form.
-const NO_PASSWORD: &str = r#"{"error_code": 401, "message": "this port requires a user and a password from chronik.toml (registry_users for the Schema Registry) or from `chronik-dev env`"}"#;
+const NO_PASSWORD: &str = r#"{"error_code": 401, "message": "this port requires the name and the password of a user of the cluster (of registry_users for the Schema Registry); `chronik-dev env` prints one"}"#;
 /// A browser sends credentials only after a refusal. Where a password is optional, this path provokes one.
 const LOGIN_PATH: &str = "/_login";
 
@@ -27,16 +30,33 @@ const LOGIN_PATH: &str = "/_login";
 pub struct Access {
     /// The host names that containers dial. `None` if containers do not use the port.
     pub container_hosts: Option<BTreeSet<String>>,
-    /// The users who can log in with Basic credentials (RFC 7617). Without any, credentials are ignored.
-    accounts: Vec<Account>,
+    /// Without them, credentials are ignored.
+    passwords: Option<Passwords>,
     requires_login: bool,
 }
 
+/// What Basic credentials (RFC 7617) are checked against.
 #[derive(Debug, Clone)]
-struct Account {
-    name: String,
-    password: Secret,
-    login: Login,
+struct Passwords {
+    /// The password of our own commands.
+    token: Secret,
+    of_users: Arc<dyn PasswordCheck>,
+}
+
+/// The names and passwords of `registry_users`. The brokers do not know these users.
+#[derive(Debug)]
+struct RegistryUsers(Vec<(String, Secret)>);
+
+impl PasswordCheck for RegistryUsers {
+    fn check<'a>(&'a self, credentials: &'a Credentials) -> PendingLogin<'a> {
+        let is_known = self
+            .0
+            .iter()
+            .any(|(user, password)| credentials.are(user, password));
+        Box::pin(std::future::ready(
+            is_known.then_some(()).ok_or(LoginError::Refused),
+        ))
+    }
 }
 
 /// The sender of a request. Each allowed request has it as an extension.
@@ -57,15 +77,18 @@ pub(super) async fn check(
     if let Some(reason) = access.refusal(request.headers()) {
         return (StatusCode::FORBIDDEN, reason).into_response();
     }
-    let wants_login = request.uri().path() == LOGIN_PATH && !access.accounts.is_empty();
+    let wants_login = request.uri().path() == LOGIN_PATH && access.passwords.is_some();
     let has_credentials = request.headers().contains_key(header::AUTHORIZATION);
-    let mut response = match access.login(request.headers()) {
-        Some(_) if wants_login && has_credentials => Redirect::to("/_ui").into_response(),
-        Some(login) if !wants_login => {
+    let mut response = match access.login(request.headers()).await {
+        Ok(_) if wants_login && has_credentials => Redirect::to("/_ui").into_response(),
+        Ok(login) if !wants_login => {
             request.extensions_mut().insert(login);
             next.run(request).await
         }
-        _ => {
+        Err(error @ LoginError::Unavailable(_)) => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response()
+        }
+        Ok(_) | Err(LoginError::Refused) => {
             let challenge = [
                 (
                     header::WWW_AUTHENTICATE,
@@ -86,13 +109,17 @@ pub(super) async fn check(
 }
 
 impl Access {
-    /// For a port that shows records: it needs a password if the main listener does.
-    pub fn for_records(security: &Security) -> Self {
-        Self::for_records_beside(&security.options.main, security)
+    /// For a port that shows records: it needs a password if the main listener does. `brokers` check each request's login.
+    pub fn for_records(security: &Security, brokers: Arc<dyn PasswordCheck>) -> Self {
+        Self::for_records_beside(&security.options.main, security, brokers)
     }
 
     /// For a port that shows records at the address of `listener`: it needs a password if that or the main listener does.
-    pub fn for_records_beside(listener: &ListenerSecurity, security: &Security) -> Self {
+    pub fn for_records_beside(
+        listener: &ListenerSecurity,
+        security: &Security,
+        brokers: Arc<dyn PasswordCheck>,
+    ) -> Self {
         let requires_login =
             listener.has_authentication() || security.options.main.has_authentication();
         if !requires_login && !security.has_authorizer {
@@ -100,7 +127,10 @@ impl Access {
         }
         Self {
             container_hosts: None,
-            accounts: accounts(security.users(), security),
+            passwords: Some(Passwords {
+                token: security.token.clone(),
+                of_users: brokers,
+            }),
             requires_login,
         }
     }
@@ -113,12 +143,10 @@ impl Access {
         }
         Self {
             container_hosts: None,
-            accounts: accounts(
-                users
-                    .iter()
-                    .map(|(name, password)| (name.as_str(), password)),
-                security,
-            ),
+            passwords: Some(Passwords {
+                token: security.token.clone(),
+                of_users: Arc::new(RegistryUsers(users.clone())),
+            }),
             requires_login: true,
         }
     }
@@ -143,40 +171,32 @@ impl Access {
         is_loopback(name) || self.container_hosts.as_ref().is_some_and(is_for_containers)
     }
 
-    /// `None` if the credentials are wrong, or if they are missing and required.
-    fn login(&self, headers: &HeaderMap) -> Option<Login> {
-        let Some(header) = headers
-            .get(header::AUTHORIZATION)
-            .filter(|_| !self.accounts.is_empty())
+    /// Fails if the credentials are wrong or cannot be checked, or if they are missing and required.
+    async fn login(&self, headers: &HeaderMap) -> Result<Login, LoginError> {
+        let (Some(header), Some(passwords)) = (headers.get(header::AUTHORIZATION), &self.passwords)
         else {
-            return (!self.requires_login).then(|| Login::User(Principal::anonymous()));
+            let anonymous = Login::User(Principal::anonymous());
+            return (!self.requires_login)
+                .then_some(anonymous)
+                .ok_or(LoginError::Refused);
         };
-        let (_scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
-        let credentials = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
-        let (user, password) = credentials.split_once(':')?;
-        self.accounts
-            .iter()
-            .find(|account| account.name == user && account.password.matches(password.as_bytes()))
-            .map(|account| account.login.clone())
+        let credentials = basic_credentials(header).ok_or(LoginError::Refused)?;
+        if credentials.are(OWN_MECHANISM, &passwords.token) {
+            return Ok(Login::SuperUser);
+        }
+        passwords.of_users.check(&credentials).await?;
+        Ok(Login::User(Principal::user(&credentials.user)))
     }
 }
 
-/// The accounts of `users`, and that of our own commands.
-fn accounts<'a>(
-    users: impl Iterator<Item = (&'a str, &'a Secret)>,
-    security: &Security,
-) -> Vec<Account> {
-    let own = Account {
-        name: OWN_MECHANISM.to_owned(),
-        password: security.token.clone(),
-        login: Login::SuperUser,
-    };
-    let of_users = users.map(|(name, password)| Account {
-        name: name.to_owned(),
-        password: password.clone(),
-        login: Login::User(Principal::user(name)),
-    });
-    of_users.chain([own]).collect()
+fn basic_credentials(header: &HeaderValue) -> Option<Credentials> {
+    let (_scheme, encoded) = header.to_str().ok()?.split_once(' ')?;
+    let decoded = String::from_utf8(BASE64_STANDARD.decode(encoded).ok()?).ok()?;
+    let (user, password) = decoded.split_once(':')?;
+    Some(Credentials {
+        user: user.to_owned(),
+        password: Secret(password.to_owned()),
+    })
 }
 
 fn is_own_page(origin: &str, dialed: &str) -> bool {

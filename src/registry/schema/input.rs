@@ -7,7 +7,6 @@ use std::str::FromStr;
 use bigdecimal::{BigDecimal, ToPrimitive, Zero};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserializer, Serialize};
-use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::{Result, error, require};
@@ -34,11 +33,6 @@ impl Input {
         serde_json::from_str(text)
             .and_then(|raw| Self::from_raw(raw, 0))
             .map_err(|cause| error(format_args!("invalid JSON: {cause}")))
-    }
-
-    /// Fails if the value is too deeply nested.
-    pub(super) fn from_value(value: &Value) -> Result<Self> {
-        Self::parse(&value.to_string())
     }
 
     fn from_raw(raw: &RawValue, depth: usize) -> serde_json::Result<Self> {

@@ -3,6 +3,7 @@
 //! The parsers see only the texts of a [`Bundle`], so a reference opens no file and no connection.
 
 mod avro;
+mod decoded_text;
 mod input;
 mod json;
 mod proof;
@@ -17,6 +18,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use self::input::Input;
 
@@ -396,14 +398,18 @@ impl Schema {
         }
     }
 
-    /// Converts the data after a schema id to JSON, or to a string without quotes. Fails if it does not fit the schema.
+    /// Converts the data after a schema id to JSON, or to a string without quotes. Fails if it does not fit the schema, or
+    /// if the JSON would exceed 16 MiB. The memory that this needs is in proportion to that limit.
     pub fn decode(&self, data: &[u8]) -> Result<String> {
         let json = match self {
-            Self::Avro(schema) => schema.decode(data)?.to_string(),
-            Self::Protobuf(file) => protobuf::record::decode(file, data)?.to_string(),
-            Self::Json(_) => serde_json::from_slice::<&serde_json::value::RawValue>(data)
-                .map_err(error)?
-                .to_string(),
+            Self::Avro(schema) => schema.decode(data)?,
+            Self::Protobuf(file) => protobuf::record::decode(file, data)?,
+            Self::Json(_) => {
+                decoded_text::check_size(data.len())?;
+                serde_json::from_slice::<&RawValue>(data)
+                    .map_err(error)?
+                    .to_string()
+            }
         };
         Ok(serde_json::from_str::<String>(&json)
             .ok()
@@ -421,9 +427,9 @@ impl Schema {
         if !is_textual && text.trim_start().starts_with(['{', '[', '"']) {
             return false;
         }
-        match Input::parse(text) {
-            Ok(Input::String(_)) => false,
-            Ok(Input::Null) => is_textual && self.encode_json(text).is_err(),
+        match serde_json::from_str::<&RawValue>(text).map(RawValue::get) {
+            Ok("null") => is_textual && self.encode_json(text).is_err(),
+            Ok(json) if json.starts_with('"') => serde_json::from_str::<String>(json).is_err(),
             Ok(_) => is_textual,
             Err(_) => true,
         }

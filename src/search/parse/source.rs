@@ -1,6 +1,6 @@
 //! Parses `_source`: which parts of the documents are returned.
 
-use indexmap::IndexMap;
+use chronik_client::raw_json::for_each_part;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -73,9 +73,10 @@ impl SourceFilter {
             Self::Nothing => None,
             Self::Paths { includes, excludes } => {
                 let wanted = RequestedFields { includes, excludes };
-                let parts = wanted
-                    .parts("", &source, includes.is_empty())
-                    .unwrap_or_else(|| String::from("{}"));
+                let mut parts = String::new();
+                if !wanted.append("", &source, includes.is_empty(), &mut parts) {
+                    parts = String::from("{}");
+                }
                 RawValue::from_string(parts).ok()
             }
         }
@@ -87,38 +88,52 @@ struct RequestedFields<'a> {
     excludes: &'a [String],
 }
 
+struct VisitedField {
+    path: String,
+    is_included: bool,
+}
+
 impl RequestedFields<'_> {
-    /// Returns the wanted parts of the value at `path`. If `included` is true, the whole value is
-    /// wanted except for the parts that match `excludes`.
-    fn parts(&self, path: &str, value: &RawValue, included: bool) -> Option<String> {
+    /// Appends the wanted parts of the value at `path` to `output`. If `included` is true, the whole value is wanted
+    /// except for the parts that match `excludes`. If nothing is wanted, this returns false, and the caller must discard
+    /// what was appended.
+    fn append(&self, path: &str, value: &RawValue, included: bool, output: &mut String) -> bool {
         let text = value.get();
-        if (included && self.excludes.is_empty()) || path.len() > MAX_PATH_BYTES {
-            return included.then(|| text.to_owned());
-        }
-        match text.as_bytes().first() {
-            Some(b'{') => {
-                let fields: IndexMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-                let kept: Vec<String> = fields
-                    .iter()
-                    .filter_map(|(name, value)| self.field(path, name, value, included))
-                    .collect();
-                (included || !kept.is_empty()).then(|| format!("{{{}}}", kept.join(",")))
+        let is_whole = (included && self.excludes.is_empty()) || path.len() > MAX_PATH_BYTES;
+        if is_whole || !text.starts_with(['{', '[']) {
+            if included {
+                output.push_str(text);
             }
-            Some(b'[') => {
-                let values: Vec<&RawValue> = serde_json::from_str(text).ok()?;
-                let kept: Vec<String> = values
-                    .into_iter()
-                    .filter_map(|value| self.parts(path, value, included))
-                    .collect();
-                (included || !kept.is_empty()).then(|| format!("[{}]", kept.join(",")))
-            }
-            _ => included.then(|| text.to_owned()),
+            return included;
         }
+        output.push_str(&text[..1]);
+        let start = output.len();
+        let visited = for_each_part(text, |part| {
+            let before = output.len();
+            if before > start {
+                output.push(',');
+            }
+            let is_kept = match part.name {
+                Some(name) => self.field(path, name, included).is_some_and(|field| {
+                    output.extend([name.get(), ":"]);
+                    self.append(&field.path, part.value, field.is_included, output)
+                }),
+                None => self.append(path, part.value, included, output),
+            };
+            if !is_kept {
+                output.truncate(before);
+            }
+        });
+        let has_parts = output.len() > start;
+        output.push_str(&text[text.len() - 1..]);
+        visited.is_ok() && (included || has_parts)
     }
 
-    fn field(&self, path: &str, name: &str, value: &RawValue, included: bool) -> Option<String> {
+    /// The field with this quoted name in the object at `path`. `None` if it is excluded.
+    fn field(&self, path: &str, name: &RawValue, included: bool) -> Option<VisitedField> {
+        let name: String = serde_json::from_str(name.get()).ok()?;
         let path = match path {
-            "" => name.to_owned(),
+            "" => name,
             path => format!("{path}.{name}"),
         };
         if self
@@ -128,13 +143,12 @@ impl RequestedFields<'_> {
         {
             return None;
         }
-        let included = included
+        let is_included = included
             || self
                 .includes
                 .iter()
                 .any(|pattern| matches_wildcard(pattern, &path));
-        let value = self.parts(&path, value, included)?;
-        Some(format!("{}:{value}", Value::from(name)))
+        Some(VisitedField { path, is_included })
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::ErrorCode;
+use chronik_client::{ErrorCode, PAGE_CLIENT_ID};
 use chronik_model::Refusal;
 use chronik_model::defaults::MAX_SHOWN_REFUSALS;
 use chronik_protocol::records::Record;
@@ -254,6 +254,13 @@ impl Traffic {
         let names_topic = |refusal: &Refusal| matches!(refusal, Refusal::Denied(denial) if denial.needed.pattern.name == *batch.partition.topic);
         // A full list may lack the denial of this topic.
         self.refusals.len() >= MAX_SHOWN_REFUSALS || self.refusals.iter().any(names_topic)
+    }
+
+    /// Whether the client with this index is the browser page, which is no part of the application.
+    pub fn is_page(&self, client: usize) -> bool {
+        self.clients
+            .get(client)
+            .is_some_and(|client| client.id == PAGE_CLIENT_ID)
     }
 
     /// The consumer groups that clients have joined or committed offsets to.

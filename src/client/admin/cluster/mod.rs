@@ -33,12 +33,13 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub enum BrokerAddresses {
     /// Some brokers. Their metadata has the addresses of the others.
     Bootstrap(Vec<BrokerAddress>),
-    /// All brokers, node 1 first. Requests pass no relay, so a verdict does not take them for the application's.
+    /// All brokers, node 1 first. The addresses in their metadata are ignored.
     Direct(Vec<BrokerAddress>),
 }
 
 impl BrokerAddresses {
-    /// The Kafka ports of these nodes, on loopback.
+    /// The Kafka ports of these nodes, on loopback. Requests pass no relay, so a verdict does not take them for the
+    /// application's.
     pub fn direct(nodes: &[NodePorts], profile: &BrokerProfile) -> Self {
         Self::Direct(
             nodes

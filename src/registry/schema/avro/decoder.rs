@@ -1,42 +1,52 @@
 //! Converts Avro's binary encoding to the JSON that the encoder reads. A result of `None` means malformed data.
 
+use serde::Serialize;
 use serde_json::Value;
 
 use super::encoder::Encoder;
 use super::logical::Logical;
-use super::{AvroSchema, BASE_STEPS, Kind, MAX_DATUM_DEPTH, STEPS_PER_BYTE, Type};
+use super::{AvroSchema, BASE_STEPS, Field, Kind, MAX_DATUM_DEPTH, STEPS_PER_BYTE, Type};
+use crate::schema::decoded_text::{DecodedText, MAX_TREE_BYTES, with_sorted_fields};
 use crate::schema::input::Input;
-use crate::schema::{Result, error, require};
+use crate::schema::{Result, SchemaError, error, require};
 
 /// A copy of so many bytes of a name counts as one step.
 const NAME_BYTES_PER_STEP: usize = 32;
-/// Limits the memory of one decoded record, however large the record is. Each step creates at most one JSON value.
-const MAX_STEPS: usize = 2_000_000;
+/// What a value needs as an [`Input`] that is being encoded, and what an object needs in addition.
+const VALUE_TREE_BYTES: usize = 160;
+const OBJECT_TREE_BYTES: usize = 768;
 
 struct Decoder<'a> {
     schema: &'a AvroSchema,
     data: &'a [u8],
+    text: DecodedText,
+    /// The memory that `text` would need as an [`Input`].
+    tree_bytes: usize,
     /// Finds the branch of a union that a value would get without a name.
     encoder: Encoder<'a>,
-    /// A few bytes can stand for billions of nulls.
+    /// Keeps the time in proportion to the size of the record. A few bytes can stand for billions of nulls.
     steps_left: usize,
 }
 
 impl AvroSchema {
-    /// Fails if the data is malformed, or too deeply nested.
-    pub(in crate::schema) fn decode(&self, data: &[u8]) -> Result<Value> {
+    /// Fails if the data is malformed, too deeply nested, or too large as JSON.
+    pub(in crate::schema) fn decode(&self, data: &[u8]) -> Result<String> {
         let mut decoder = Decoder {
             schema: self,
             data,
-            encoder: Encoder::new(self, data.len()),
-            steps_left: MAX_STEPS.min(BASE_STEPS + STEPS_PER_BYTE * data.len()),
+            text: DecodedText::default(),
+            tree_bytes: 0,
+            encoder: Encoder::for_decoder(self, data.len()),
+            steps_left: BASE_STEPS + STEPS_PER_BYTE * data.len(),
         };
-        let value = decoder
-            .decode(&self.root, 0)
-            .ok_or_else(|| error("the data does not fit the schema"))?;
+        decoder.decode(&self.root, 0)?;
         require(decoder.data.is_empty(), "there are bytes after the value")?;
-        Ok(value)
+        with_sorted_fields(decoder.text.since(0)?)
     }
+}
+
+fn mismatch() -> SchemaError {
+    error("the data does not fit the schema")
 }
 
 pub(super) fn take_long(data: &mut &[u8]) -> Option<i64> {
@@ -61,12 +71,8 @@ fn take_array<const N: usize>(data: &mut &[u8]) -> Option<[u8; N]> {
     data.split_off(..N)?.try_into().ok()
 }
 
+/// For the types whose values have a fixed size.
 fn take_scalar(data: &mut &[u8], schema: &Type) -> Option<Value> {
-    let binary = |bytes: &[u8]| {
-        Logical::of(schema)
-            .and_then(|logical| logical.decode(bytes))
-            .unwrap_or_else(|| bytes.into())
-    };
     Some(match schema.kind {
         Kind::Null => Value::Null,
         Kind::Boolean => (*data.split_off_first().filter(|byte| **byte <= 1)? == 1).into(),
@@ -80,9 +86,6 @@ fn take_scalar(data: &mut &[u8], schema: &Type) -> Option<Value> {
                 .ok()?,
         ),
         Kind::Double => float(f64::from_le_bytes(take_array(data)?)),
-        Kind::String => take_string(data)?.into(),
-        Kind::Bytes => binary(take_bytes(data)?),
-        Kind::Fixed(size) => binary(data.split_off(..size)?),
         _ => return None,
     })
 }
@@ -102,91 +105,143 @@ fn is_plain_number(schema: &Type) -> bool {
     ) && !schema.properties.contains_key("logicalType")
 }
 
-impl Decoder<'_> {
-    fn decode(&mut self, schema: &Type, depth: usize) -> Option<Value> {
-        self.steps_left = self
-            .steps_left
-            .checked_sub(1)
-            .filter(|_| depth < MAX_DATUM_DEPTH)?;
+impl<'a> Decoder<'a> {
+    fn decode(&mut self, schema: &Type, depth: usize) -> Result<()> {
+        require(depth < MAX_DATUM_DEPTH, "the value is too deeply nested")?;
+        self.spend_steps(1)?;
+        self.tree_bytes += VALUE_TREE_BYTES;
         let schema = self.schema.resolve(schema);
         match &schema.kind {
-            Kind::Record(fields) => fields
-                .iter()
-                .map(|field| {
-                    Some((
-                        self.copy(&field.name)?,
-                        self.decode(&field.schema, depth + 1)?,
-                    ))
-                })
-                .collect(),
-            Kind::Array(inner) => self
-                .blocks(|decoder| decoder.decode(inner, depth + 1))
-                .map(Value::Array),
-            Kind::Map(inner) => self
-                .blocks(|decoder| {
-                    Some((
-                        take_string(&mut decoder.data)?,
-                        decoder.decode(inner, depth + 1)?,
-                    ))
-                })
-                .map(Value::from_iter),
+            Kind::Record(fields) => self.decode_record(fields, depth + 1),
+            Kind::Array(inner) => {
+                self.decode_blocks(["[", "]"], |decoder| decoder.decode(inner, depth + 1))
+            }
+            Kind::Map(inner) => self.decode_map(inner, depth + 1),
             Kind::Union(branches) => self.decode_union(branches, depth + 1),
             Kind::Enum { symbols, .. } => {
-                let symbol = symbols.get(take_index(&mut self.data)?)?;
-                self.copy(symbol).map(Value::String)
+                let symbol = self.take(|data| symbols.get(take_index(data)?))?;
+                self.push_name(symbol)
             }
-            _ => take_scalar(&mut self.data, schema),
+            Kind::String => self.copy(take_string),
+            Kind::Bytes => self.decode_binary(schema, take_bytes),
+            Kind::Fixed(size) => self.decode_binary(schema, |data| data.split_off(..*size)),
+            _ => self.copy(|data| take_scalar(data, schema)),
         }
     }
 
-    fn copy(&mut self, name: &str) -> Option<String> {
-        self.steps_left = self
-            .steps_left
-            .checked_sub(name.len() / NAME_BYTES_PER_STEP)?;
-        Some(name.to_owned())
+    fn take<T>(&mut self, read: impl FnOnce(&mut &'a [u8]) -> Option<T>) -> Result<T> {
+        read(&mut self.data).ok_or_else(mismatch)
     }
 
-    fn blocks<T>(&mut self, mut take_item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        let mut items = Vec::new();
+    /// Takes a value from the data, and appends it to the text.
+    fn copy<T: Serialize>(&mut self, read: impl FnOnce(&mut &'a [u8]) -> Option<T>) -> Result<()> {
+        let value = self.take(read)?;
+        self.text.push(&value)
+    }
+
+    fn spend_steps(&mut self, steps: usize) -> Result<()> {
+        require(
+            steps <= self.steps_left,
+            "the record has too many values for its size",
+        )?;
+        self.steps_left -= steps;
+        Ok(())
+    }
+
+    fn push_name(&mut self, name: &str) -> Result<()> {
+        self.spend_steps(name.len() / NAME_BYTES_PER_STEP)?;
+        self.text.push(name)
+    }
+
+    fn decode_binary(
+        &mut self,
+        schema: &Type,
+        read: impl FnOnce(&mut &'a [u8]) -> Option<&'a [u8]>,
+    ) -> Result<()> {
+        let bytes = self.take(read)?;
+        self.tree_bytes += VALUE_TREE_BYTES * bytes.len();
+        match Logical::of(schema).and_then(|logical| logical.decode(bytes)) {
+            Some(value) => self.text.push(&value),
+            None => self.text.push(bytes),
+        }
+    }
+
+    fn decode_record(&mut self, fields: &[Field], depth: usize) -> Result<()> {
+        self.tree_bytes += OBJECT_TREE_BYTES;
+        let mut separator = "";
+        self.text.push_raw("{")?;
+        for field in fields {
+            self.text.push_raw(std::mem::replace(&mut separator, ","))?;
+            self.push_name(&field.name)?;
+            self.text.push_raw(":")?;
+            self.decode(&field.schema, depth)?;
+        }
+        self.text.push_raw("}")
+    }
+
+    fn decode_map(&mut self, values: &Type, depth: usize) -> Result<()> {
+        self.tree_bytes += OBJECT_TREE_BYTES;
+        self.decode_blocks(["{", "}"], |decoder| {
+            decoder.copy(take_string)?;
+            decoder.text.push_raw(":")?;
+            decoder.decode(values, depth)
+        })
+    }
+
+    fn decode_blocks(
+        &mut self,
+        [open, close]: [&str; 2],
+        mut decode_item: impl FnMut(&mut Self) -> Result<()>,
+    ) -> Result<()> {
+        let mut separator = "";
+        self.text.push_raw(open)?;
         loop {
-            let count = take_long(&mut self.data)?;
+            let count = self.take(take_long)?;
             if count == 0 {
-                return Some(items);
+                return self.text.push_raw(close);
             }
             if count < 0 {
-                let _block_bytes = take_long(&mut self.data)?;
+                let _block_bytes = self.take(take_long)?;
             }
             for _ in 0..count.unsigned_abs() {
-                items.push(take_item(self)?);
+                self.text.push_raw(std::mem::replace(&mut separator, ","))?;
+                decode_item(self)?;
             }
         }
     }
 
-    /// Names the branch if the plain value would mean another one.
-    fn decode_union(&mut self, branches: &[Type], depth: usize) -> Option<Value> {
-        let index = take_index(&mut self.data)?;
-        let branch = branches.get(index)?;
-        let value = self.decode(branch, depth)?;
-        if branches
+    /// Names the branch if the plain value would mean another one, or is too large to find that out.
+    fn decode_union(&mut self, branches: &[Type], depth: usize) -> Result<()> {
+        let index = self.take(take_index)?;
+        let branch = branches.get(index).ok_or_else(mismatch)?;
+        let start = self.text.len();
+        let tree_bytes_before = self.tree_bytes;
+        self.decode(branch, depth)?;
+        let has_rival = branches
             .iter()
             .filter(|other| other.kind != Kind::Null)
             .count()
-            < 2
-        {
-            return Some(value);
+            > 1;
+        let can_be_tested = self.tree_bytes - tree_bytes_before <= MAX_TREE_BYTES;
+        if !has_rival || (can_be_tested && self.means_branch(start, branches, index)) {
+            return Ok(());
         }
+        self.spend_steps(branch.name.len() / NAME_BYTES_PER_STEP)?;
+        self.tree_bytes += OBJECT_TREE_BYTES;
+        self.text
+            .insert_raw(start, &format!("{{{}:", Value::from(branch.name.as_str())))?;
+        self.text.push_raw("}")
+    }
 
-        let chosen = self
-            .encoder
-            .choose(&Input::from_value(&value).ok()?, branches);
-        let is_clear = chosen.is_ok_and(|chosen| {
-            chosen.index == index
-                || (is_plain_number(branch) && is_plain_number(&branches[chosen.index]))
-        });
-        Some(if is_clear {
-            value
-        } else {
-            Value::from_iter([(self.copy(&branch.name)?, value)])
-        })
+    /// Whether the encoder gives the value that begins at the byte `start` of the text the branch with this index.
+    fn means_branch(&mut self, start: usize, branches: &[Type], index: usize) -> bool {
+        let input = self.text.since(start).and_then(Input::parse);
+        input
+            .and_then(|input| self.encoder.choose(&input, branches))
+            .is_ok_and(|chosen| {
+                chosen.index == index
+                    || (is_plain_number(&branches[index])
+                        && is_plain_number(&branches[chosen.index]))
+            })
     }
 }

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 
 use super::logical::Logical;
 use super::{AvroSchema, BASE_STEPS, Field, Kind, MAX_DATUM_DEPTH, STEPS_PER_BYTE, Type};
+use crate::schema::decoded_text::MAX_DECODED_BYTES;
 use crate::schema::input::Input;
 use crate::schema::{Result, SchemaError, error, require, within};
 
 /// Defaults can make a record much larger than its JSON.
 const MAX_DATUM_BYTES: usize = 64 << 20;
+/// The decoder only tries out values, and a wrong branch may lack their fields. Four bytes of data can follow from each
+/// byte of a default.
+const MAX_TRIED_DEFAULT_BYTES: usize = MAX_DECODED_BYTES / 4;
 /// The error of a union has one cause for each branch, so it would double with each nested union.
 const MAX_CAUSE_CHARS: usize = 300;
 
@@ -24,7 +28,7 @@ pub(super) struct Encoder<'a> {
     notation: Notation,
     /// Nested defaults and unions can take exponentially many steps.
     steps_left: usize,
-    default_bytes: usize,
+    default_bytes_left: usize,
     depth: usize,
 }
 
@@ -76,14 +80,21 @@ impl<'a> Encoder<'a> {
             schema,
             notation: Notation::Record,
             steps_left: BASE_STEPS + STEPS_PER_BYTE * record_bytes,
-            default_bytes: 0,
+            default_bytes_left: MAX_DATUM_BYTES,
             depth: 0,
+        }
+    }
+
+    pub(super) fn for_decoder(schema: &'a AvroSchema, record_bytes: usize) -> Self {
+        Self {
+            default_bytes_left: MAX_TRIED_DEFAULT_BYTES,
+            ..Self::new(schema, record_bytes)
         }
     }
 
     fn check_effort(&self) -> Result<()> {
         require(
-            self.steps_left > 0 && self.default_bytes < MAX_DATUM_BYTES,
+            self.steps_left > 0 && self.default_bytes_left > 0,
             "the schema has too many nested defaults or unions",
         )
     }
@@ -193,7 +204,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn encode_default(&mut self, default: &str, schema: &Type) -> Result<Vec<u8>> {
-        self.default_bytes += default.len();
+        self.default_bytes_left = self.default_bytes_left.saturating_sub(default.len());
         let input = Input::parse(default)?;
         let outer = std::mem::replace(&mut self.notation, Notation::Default);
         let result = self.encode(&input, schema);

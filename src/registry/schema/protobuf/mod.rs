@@ -3,9 +3,9 @@
 mod built_in;
 pub(super) mod compatibility;
 mod editions;
+mod message_size;
 pub(super) mod record;
 pub(super) mod text;
-mod value_count;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost::Message;

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::BufMut;
 use prost::Message;
 use prost::encoding::decode_varint;
 use prost_reflect::prost_types::Any;
@@ -12,7 +11,8 @@ use prost_reflect::{
 };
 use serde_json::{Map, Value};
 
-use super::value_count::fits_in_memory;
+use super::message_size::fits_in_memory;
+use crate::schema::decoded_text::{DecodedText, with_sorted_fields};
 use crate::schema::input::Input;
 use crate::schema::{Result, error, require, within};
 
@@ -22,8 +22,6 @@ pub(super) const ANY: &str = "google.protobuf.Any";
 const OPAQUE: &str = "/chronik.opaque/google.protobuf.BytesValue";
 /// The decoder's limit on nesting begins anew within each `Any`.
 pub(super) const MAX_MESSAGE_DEPTH: usize = 100;
-/// The JSON of a small record can be huge, because it repeats the names of fields and of enum values.
-const MAX_JSON_BYTES: usize = 64 << 20;
 
 /// Encodes the first message of the file. Fails if the JSON does not fit it.
 pub(crate) fn encode(file: &FileDescriptor, input: &Input) -> Result<Vec<u8>> {
@@ -241,35 +239,39 @@ fn unwrap_opaque(message: &mut DynamicMessage) -> Result<()> {
     Ok(())
 }
 
-/// Decodes the message that the data names. Fails if the data is malformed.
-pub(crate) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<Value> {
+/// Decodes the message that the data names. Fails if the data is malformed, or too large as a message or as JSON.
+pub(crate) fn decode(file: &FileDescriptor, mut data: &[u8]) -> Result<String> {
     let indexes = take_indexes(&mut data).ok_or_else(|| error("the record names no message"))?;
-    let mut message = message_types(file, &indexes)
-        .into_iter()
-        .filter(|candidate| fits_in_memory(candidate, data))
-        .filter_map(|candidate| DynamicMessage::decode(candidate, data).ok())
-        .min_by_key(|message| message.unknown_fields().count())
+    let message = decode_best_fit(message_types(file, &indexes), data)
         .ok_or_else(|| error("the record fits no message of the schema, or has too many values"))?;
-    visit(&mut message, 0, &mut wrap_opaque)?;
+    with_sorted_fields(&to_json(message)?)
+}
 
-    // As text, a float keeps its shortest form.
-    let mut text = Vec::new();
-    let writer = (&mut text).limit(MAX_JSON_BYTES).writer();
+/// Decodes the data as the first of the types with which it has the fewest unknown fields.
+fn decode_best_fit(mut types: Vec<MessageDescriptor>, data: &[u8]) -> Option<DynamicMessage> {
+    types.retain(|candidate| fits_in_memory(candidate, data));
+    let decode =
+        |candidate: &MessageDescriptor| DynamicMessage::decode(candidate.clone(), data).ok();
+    // Only one message is in memory at a time.
+    types.sort_by_cached_key(|candidate| {
+        decode(candidate).map_or(usize::MAX, |message| message.unknown_fields().count())
+    });
+    decode(types.first()?)
+}
+
+fn to_json(mut message: DynamicMessage) -> Result<String> {
+    visit(&mut message, 0, &mut wrap_opaque)?;
+    let mut text = DecodedText::default();
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .skip_default_fields(false);
     message
-        .serialize_with_options(&mut serde_json::Serializer::new(writer), &options)
-        .map_err(|cause| {
-            if cause.is_io() {
-                error("the record has more than 64 MiB as JSON")
-            } else {
-                error(cause)
-            }
-        })?;
-    let text =
-        String::from_utf8_lossy(&text).replace(&format!("{OPAQUE}\",\"value\":"), "\",\"value\":");
-    serde_json::from_str(&text).map_err(error)
+        .serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options)
+        .map_err(error)?;
+    drop(message);
+    Ok(text
+        .since(0)?
+        .replace(&format!("{OPAQUE}\",\"value\":"), "\",\"value\":"))
 }
 
 /// The data begins with a count and as many indexes of nested messages, all zigzag varints. No index means the first.
@@ -277,6 +279,7 @@ fn take_indexes(data: &mut &[u8]) -> Option<Vec<usize>> {
     let mut next = || Some(decode_varint(data).ok()? as usize / 2);
     match next()? {
         0 => Some(vec![0]),
+        count if count > MAX_MESSAGE_DEPTH => None,
         count => (0..count).map(|_| next()).collect(),
     }
 }

@@ -1,3 +1,4 @@
+mod decoded_size;
 mod generators;
 mod properties;
 

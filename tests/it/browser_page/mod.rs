@@ -1,5 +1,10 @@
 //! The HTTP requests of the browser page. `compat/run browser` tests the page itself.
 
+mod logins;
+#[cfg(target_os = "linux")]
+mod memory;
+mod recording;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -27,21 +32,32 @@ struct HttpResponse {
 
 impl Page {
     fn start(project: &str) -> Self {
+        Self::start_with(&format!("nodes = 1\n{project}"), "")
+    }
+
+    /// `options` are those of `up`.
+    fn start_with(project: &str, options: &str) -> Self {
         let user = User::new();
         let base = base();
         user.file(
             "chronik.toml",
-            &format!("name = 'dev'\nnodes = 1\nport_base = {base}\n{project}"),
+            &format!("name = 'dev'\nport_base = {base}\n{project}"),
         );
         user.file(
             "order.avsc",
             r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}"#,
         );
-        user.script("chronik-dev up -d");
+        user.script(&format!("chronik-dev up -d {options}"));
         let status: Value =
             serde_json::from_str(&user.script("chronik-dev status --json")).unwrap();
         let port = status["data"]["page_port"].as_u64().unwrap() as u16;
         Self { user, port }
+    }
+
+    /// A port of node 1, by its name in `status`.
+    fn node_port(&self, name: &str) -> u16 {
+        let status = self.user.data(&["status"]);
+        status["nodes"][0]["ports"][name].as_u64().unwrap() as u16
     }
 
     fn send(&self, line: &str, headers: &[&str], body: &str) -> HttpResponse {
@@ -195,13 +211,12 @@ fn another_site_cannot_produce_even_with_the_credentials_of_the_browser() {
 #[test]
 fn a_page_on_another_local_port_can_use_no_http_port_of_the_cluster() {
     let mut page = Page::start("[topics.orders]\n[schemas.orders-value]\nfile = 'order.avsc'");
-    let ports = page.user.data(&["status"])["nodes"][0]["ports"].take();
     for (name, line) in [
         ("search", "GET /orders/_search"),
         ("metrics", "GET /metrics"),
         ("registry", "POST /_chronik/subjects/reset"),
     ] {
-        page.port = ports[name].as_u64().unwrap() as u16;
+        page.port = page.node_port(name);
         assert_eq!(
             page.send(line, &[LOCAL, "Origin: http://localhost:3000"], "")
                 .status,
@@ -258,4 +273,15 @@ fn the_page_creates_counts_empties_and_deletes_a_topic_and_resets_a_group() {
     assert_eq!(on_topic("delete_topic", "__consumer_offsets"), 409);
     assert_eq!(on_topic("delete_topic", "orders"), 200);
     assert_eq!(on_topic("delete_topic", "orders"), 404);
+}
+
+#[test]
+fn the_page_refuses_to_reset_a_group_whose_topics_the_user_may_not_describe() {
+    let acl = "{ allow = 'User:ANONYMOUS', operations = ['All'], group = '*' }";
+    let page = Page::start(&format!("security.acls = [{acl}]\n[topics.orders]"));
+    page.user.script("seq 5 | chronik-dev produce orders; chronik-dev group reset billing --topic orders --to end");
+    let reset = json!({ "action": "reset_group", "group": "billing", "to": "earliest" });
+    let response = page.send("POST /_ui/chores", &[LOCAL, JSON], &reset.to_string());
+    assert_eq!(response.status, 409, "{}", response.body);
+    assert!(response.body.contains("no ACL"), "{}", response.body);
 }

@@ -1,0 +1,78 @@
+//! What `verdict` and the faults of clients see of the page.
+
+use chronik_client::BrokerProfile;
+use chronik_client::admin::Admin;
+use serde_json::{Value, json};
+
+use super::{JSON, LOCAL, PRODUCE, Page};
+use crate::support::cluster::SOON;
+
+impl Page {
+    fn start_recorded() -> Self {
+        Self::start_with("nodes = 1\n[topics.orders]", "--client-links")
+    }
+
+    fn change_orders(&self, action: &str) {
+        let chore = json!({ "action": action, "topic": "orders" }).to_string();
+        let response = self.send("POST /_ui/chores", &[LOCAL, JSON], &chore);
+        assert_eq!(response.status, 200, "{action}: {}", response.body);
+    }
+
+    /// The verdict must be PASS, without any finding.
+    fn passing_verdict(&self) -> Value {
+        let verdict = self.user.data(&["verdict"]);
+        assert_eq!(verdict["findings"], json!([]), "{verdict}");
+        verdict
+    }
+}
+
+#[test]
+fn records_that_the_page_has_deleted_do_not_count_as_lost() {
+    let mut page = Page::start_recorded();
+    for port in [page.port, page.node_port("search")] {
+        page.port = port;
+        page.user.script("seq 3 | chronik-dev produce orders");
+        page.change_orders("empty_topic");
+        page.user.script("seq 3 | chronik-dev produce orders");
+        page.change_orders("delete_topic");
+        page.change_orders("create_topic");
+        page.user.script("echo last | chronik-dev produce orders");
+        page.passing_verdict();
+    }
+}
+
+#[test]
+fn the_recording_has_the_writes_of_the_page_but_not_its_reads_and_no_fault_hits_either() {
+    let page = Page::start_recorded();
+    page.user
+        .script("for api in produce fetch; do chronik-dev net fail $api CORRUPT_MESSAGE; done");
+    let too_large = json!({ "value": "x".repeat(1_500_000) }).to_string();
+    for (body, status) in [(r#"{"value": "v"}"#, 200), (&too_large, 400)] {
+        assert_eq!(page.send(PRODUCE, &[LOCAL, JSON], body).status, status);
+    }
+    assert_eq!(page.timestamps("filter=").len(), 1);
+    let found = page.send("GET /orders/_count", &[LOCAL], "");
+    assert!(found.body.contains(r#""count":1"#), "{}", found.body);
+
+    let clients = page.passing_verdict()["clients"].take();
+    assert_eq!(clients.as_array().unwrap().len(), 1, "{clients}");
+    assert_eq!(clients[0]["client_id"], "chronik-dev-page");
+    assert_eq!([&clients[0]["acked"], &clients[0]["consumed"]], [1, 0]);
+}
+
+#[tokio::test]
+async fn the_loss_of_a_record_that_the_page_has_written_fails_the_verdict() {
+    let page = Page::start_recorded();
+    assert_eq!(
+        page.send(PRODUCE, &[LOCAL, JSON], r#"{"value": "v"}"#)
+            .status,
+        200
+    );
+    // This deletion passes no relay, so the recording takes it for a loss.
+    let node = BrokerProfile::anonymous().on_loopback(page.node_port("kafka"));
+    let admin = Admin::connect(&node, SOON).await.unwrap();
+    admin.delete_topic("orders").await.unwrap();
+    page.user.script("chronik-dev topic create orders");
+    page.user
+        .expect("chronik-dev verdict", 1, "lost by the cluster");
+}

@@ -90,7 +90,7 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
     ("net reset 1 2", "reset", NO_PEER),
     ("heal", "", Never),
     ("net cut 1 2", "cut", NO_PEER),
-    ("net partition 1", "partition", NO_PEER),
+    ("net partition 2", "partition", NO_PEER),
     ("net lose-response produce", "lose-response", NO_LINKS),
     ("net deliver-late end-txn", "deliver-late", NO_LINKS),
     ("net fail fetch NOT_LEADER_OR_FOLLOWER", "fail", NO_LINKS),

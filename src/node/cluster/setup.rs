@@ -37,7 +37,7 @@ impl Cluster {
             .is_none_or(|id| image.setup == SetupProgress::Complete(id))
     }
 
-    /// Commits a marker, and returns whether its setup is complete. `None` if no metadata leader responds in time. The
+    /// Commits a marker, and returns whether its setup is complete. `None` if no controller responds in time. The
     /// marker may then still be committed.
     pub(crate) async fn mark_setup(&self, marker: SetupMarker) -> Option<bool> {
         let deadline = Instant::now() + COMMIT_TIMEOUT;

@@ -84,7 +84,7 @@ impl SetupTask {
             .collect()
     }
 
-    /// `None` if the node does not respond, or reaches no metadata leader.
+    /// `None` if the node does not respond, or reaches no controller.
     async fn commit_through(&self, metrics_port: u16, marker: SetupMarker) -> Option<bool> {
         let request = SetupMarkerRequest {
             secret: Secret(self.spec.secret.clone()),

@@ -5,9 +5,11 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 
 HERE = Path(__file__).parent
+STARTED = time.time()
 # One coordinator of each kind, so that a kill can aim at it.
 SETTINGS = ["offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1"]
 # So that every node leads a partition of each topic.
@@ -22,6 +24,14 @@ def program():
     words = ["cargo", "metadata", "--format-version", "1", "--no-deps", "--offline"]
     metadata = subprocess.run(words, cwd=HERE.parent, check=True, capture_output=True).stdout
     return json.loads(metadata)["target_directory"] + "/debug/chronik-dev"
+
+
+def assert_no_panic(data_home=None):
+    """Fails if a node or a supervisor has panicked since this program started, also in a cluster that is gone."""
+    data_home = data_home or os.environ.get("XDG_DATA_HOME") or Path.home() / ".local/share"
+    files = Path(data_home, "chronik-dev/panics").glob("*")
+    panics = "".join(f"{file}:\n{file.read_text()}" for file in files if file.stat().st_mtime >= STARTED)
+    assert not panics, panics
 
 
 class Cluster:

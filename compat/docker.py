@@ -19,6 +19,7 @@ from functools import cache, partial
 from pathlib import Path
 from unittest import SkipTest
 
+from cluster import assert_no_panic
 from registries import HERE, need, run
 
 FORWARDER_IMAGE = "alpine/socat:1.7.4.4"
@@ -157,3 +158,4 @@ def stack(binary):
         finally:
             succeeds("docker", "compose", "-p", project.folder.name, "down", "--volumes", "--remove-orphans", "-t1")
             project.chronik("down", "--all", "--wipe")
+            assert_no_panic(home)

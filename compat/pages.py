@@ -15,6 +15,7 @@ from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from cluster import assert_no_panic
 from engines import NEW, engine
 from registries import HERE, INSTALLED, need, pypi
 from services import postgres, server_programs
@@ -124,6 +125,7 @@ def run_page(binary, page):
             reader.read(page)
         finally:
             reader.shell("chronik-dev down --all")
+            assert_no_panic(folder / ".data")
 
 
 def cases(binary):

@@ -10,6 +10,7 @@ import time
 from functools import partial
 from pathlib import Path
 
+from cluster import assert_no_panic
 from registries import HERE, INSTALLED, PROGRAMS, conda, need, once, run
 
 QUICK = "flink|spring"
@@ -76,6 +77,7 @@ def benchmark(binary):
                     assert all(cli("consume", f"t{number}", "-o", "0").count("\n") == 1000 for number in range(10))
             finally:
                 cli("down", "--all", "--wipe")
+        assert_no_panic(folder)
     for name, ms in times.items():
         print(f"    {name}: median {statistics.median(ms):.0f} ms, from {min(ms):.0f} to {max(ms):.0f}")
 

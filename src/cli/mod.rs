@@ -16,13 +16,14 @@ use arguments::Arguments;
 use chronik_supervisor::{reset_inherited_signals, run_as_init};
 use clap::FromArgMatches;
 
-use self::context::open_files;
+use self::context::{open_files, panics};
 use self::output::outcome::Exit;
 use self::output::printer::Printer;
 use self::output::render;
 
 /// Runs the command in this process's arguments and returns its exit code; 70 after a panic.
 pub(crate) fn main() -> ExitCode {
+    panics::watch_command();
     let exit = catch_unwind(AssertUnwindSafe(execute)).unwrap_or(Exit::Bug.code());
     ExitCode::from(exit)
 }
@@ -48,5 +49,5 @@ fn execute() -> u8 {
     };
     let printer = Printer::new(&arguments.global, name);
     let result = arguments::dispatch(&printer, arguments.command);
-    render::print_result(&printer, result)
+    render::print_result(&printer, panics::check_command().and(result))
 }

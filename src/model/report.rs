@@ -72,6 +72,7 @@ pub enum NodeExit {
     Precondition = 5,
     /// Reading, writing or syncing the storage failed, or a Raft group ended with a fatal error.
     Storage = 9,
+    /// A panic.
     Bug = 70,
 }
 
@@ -88,7 +89,6 @@ impl NodeExit {
             2 => "invalid spec file",
             5 => "a port, the data directory or another precondition failed",
             9 => "disk failure or damaged data",
-            101 => "panic: a bug in chronik-dev",
             70 => "a bug in chronik-dev",
             _ => "unknown exit code",
         }

@@ -44,11 +44,14 @@ pub use self::storage::fuzz::damage_and_recover;
 ///
 /// Call it on the main thread, before any other thread exists. It sets Linux's parent-death signal (`PDEATHSIG`), which
 /// lasts only as long as the calling thread.
+///
+/// The node does not watch its tasks and threads for panics. The caller must install a panic hook that ends the process,
+/// except where [`chronik_ports::panics::is_contained`] is true.
 pub fn run(spec: &NodeSpec, search_routes: axum::Router) -> NodeExit {
     if let Err(error) = shutdown::bind_to_parent(spec.parent_pid) {
         return fatal(&error);
     }
-    let _log = logging::start();
+    let _log = logging::start(&spec.settings);
     let runtime = match runtime(spec) {
         Ok(runtime) => runtime,
         Err(error) => return fatal(&FatalError::precondition(error.to_string())),

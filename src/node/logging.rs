@@ -7,7 +7,7 @@
 use std::io::{self, Write};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
-use chronik_model::TopicId;
+use chronik_model::{Settings, TopicId};
 use regex::{Captures, Regex};
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
@@ -78,10 +78,10 @@ impl Write for LogWriter {
 /// Logs to stderr, which the parent redirects to the node's log file. A separate thread writes the
 /// lines, because a slow disk must not delay the answers to pings. Dropping the guard flushes the
 /// log.
-pub(crate) fn start() -> WorkerGuard {
+pub(crate) fn start(settings: &Settings) -> WorkerGuard {
     let (writer, guard) = tracing_appender::non_blocking(LogWriter);
     let log = tracing_subscriber::fmt()
-        .with_env_filter(log_filter())
+        .with_env_filter(log_filter(settings))
         .with_ansi(false)
         .with_target(false)
         .with_writer(writer);
@@ -92,8 +92,13 @@ pub(crate) fn start() -> WorkerGuard {
 
 /// Hides the errors that openraft logs when a Raft core that has already stopped is called. Every
 /// node that stops under load causes some. A core that fails logs its own error.
-fn log_filter() -> EnvFilter {
-    EnvFilter::new("info,openraft=error,openraft::raft::raft_inner=off")
+fn log_filter(settings: &Settings) -> EnvFilter {
+    let levels = if settings.logs_debug_lines() {
+        "info,chronik=debug"
+    } else {
+        "info,openraft=error"
+    };
+    EnvFilter::new(format!("{levels},openraft::raft::raft_inner=off"))
 }
 
 #[cfg(test)]
@@ -105,7 +110,7 @@ mod tests {
 
     #[test]
     fn the_log_filter_hides_raft_shutdown_errors() {
-        let log = tracing_subscriber::fmt().with_env_filter(log_filter());
+        let log = tracing_subscriber::fmt().with_env_filter(log_filter(&Settings::default()));
         tracing::subscriber::with_default(log.finish(), || {
             assert!(!enabled!(target: "openraft::raft::raft_inner", Level::ERROR));
             assert!(enabled!(target: "openraft::core::raft_core", Level::ERROR));

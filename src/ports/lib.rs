@@ -25,6 +25,7 @@ mod limit_reports;
 mod locks;
 mod loopback;
 mod peers;
+pub mod panics;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -36,7 +36,7 @@ pub use api::{
     ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
     DataLocation, DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass,
     HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction,
-    NodePartitionStats, NodeState, NodeView, Problem, ProcessExit, ProcessFault, ProjectDocument,
+    NodePartitionStats, NodeState, NodeView, Panic, Problem, ProcessExit, ProcessFault, ProjectDocument,
     ReachedLimit, Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector,
     ServiceFault, SetupStatus, StartPhase, escape, is_error, last_line, traffic,
 };
@@ -62,6 +62,7 @@ pub use startup::prepare::check_option_conflicts;
 pub use state_dir::disk_faults::has_all_kinds;
 pub use state_dir::forwarder_dir::ForwarderDir;
 pub use state_dir::log_rotation::older_log;
+pub use state_dir::panic_log::PanicLog;
 pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{

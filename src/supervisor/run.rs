@@ -30,6 +30,7 @@ use super::relay::peers::Relays;
 use super::startup::error::StartError;
 use super::startup::prepare::{PreparedCluster, claim_directory, prepare, remove_if_new};
 use super::state_dir::log_rotation::rotate_logs;
+use super::state_dir::panic_log::PanicLog;
 use super::state_dir::user_dirs::UserDirs;
 
 /// How many events a slow listener may lag behind before it misses some.
@@ -103,11 +104,13 @@ pub(crate) async fn run(
     let suspend = SignalKind::from_raw(nix::sys::signal::SIGTSTP as i32);
     drop(signal(suspend).map_err(system("listen for signals"))?);
     let claimed = claim_directory(user_dirs, request)?;
+    let last_panic = PanicLog::of(user_dirs, &request.cluster).start_again();
     let socket = match ControlSocket::bind(user_dirs, &request.cluster, claimed.dir()) {
         Ok(socket) => socket,
         Err(error) => return Err(remove_if_new(claimed, error)),
     };
-    let prepared = prepare(user_dirs, claimed, request).await?;
+    let mut prepared = prepare(user_dirs, claimed, request).await?;
+    prepared.notices.extend(last_panic);
     let removed = prepared.claimed.wait_for_removal();
 
     announce(&cluster_events, &prepared);

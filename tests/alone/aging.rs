@@ -52,7 +52,6 @@ async fn a_second_history_adds_at_most_a_tenth_to_memory_and_disk() {
         second.disk_kib * 10 <= first.disk_kib * 11,
         "{first:?}, then {second:?}"
     );
-    cluster.assert_no_panic();
 }
 
 /// Node 1 and the supervisor are never killed, so their memory shows whatever a process fails to forget.

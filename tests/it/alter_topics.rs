@@ -34,7 +34,6 @@ async fn partitions_added_to_a_topic_accept_records_at_once_and_keep_them_after_
     cluster.down().await;
     cluster.up_again().await;
     assert_eq!(consume::all(&cluster, "orders", 4).await.len(), NODES.len());
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -100,7 +99,6 @@ async fn a_cluster_wide_broker_config_applies_to_topics_and_survives_a_restart()
     produced(too_large()).await;
     assert_eq!(limit_messages(&cluster, None).await, 0);
     produced(Ok(0)).await;
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

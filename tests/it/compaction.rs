@@ -211,7 +211,6 @@ async fn compaction_leaves_one_record_per_key_after_a_million_updates() {
         has_line.then_some(()).ok_or(log)
     })
     .await;
-    cluster.assert_no_panic();
 }
 
 /// The offset of the record with the largest timestamp (KIP-734).

@@ -96,7 +96,6 @@ async fn every_partition_accepts_writes_as_long_as_two_nodes_can_reach_each_othe
     let (took, cuts) = slowest;
     print_line(&format!("the slowest cuts {cuts:?} took {took:?}"));
     assert!(took < SERVING_TIMEOUT, "{cuts:?} took {took:?}");
-    cluster.assert_no_panic();
 }
 
 async fn is_ready(cluster: &Cluster, node: NodeId) -> Result<bool, String> {

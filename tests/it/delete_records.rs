@@ -127,7 +127,6 @@ async fn the_log_start_offset_set_by_delete_records_survives_failover_and_restar
     starts_at(&cluster, leader, RECORDS).await;
     let put = produce::one(&cluster.kafka(leader), ORDERS, b"value", SOON).await;
     assert_eq!(put, Ok(RECORDS));
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

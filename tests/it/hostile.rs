@@ -96,7 +96,6 @@ async fn hurt_nobody(cluster: &Cluster) {
             "{node:?}"
         );
     }
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

@@ -41,6 +41,7 @@ mod metadata_purge;
 mod metrics;
 mod offsets;
 mod options;
+mod panics;
 mod partition;
 #[cfg(feature = "planted-bugs")]
 mod planted_bugs;

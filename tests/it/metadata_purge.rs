@@ -81,7 +81,6 @@ async fn a_node_that_was_down_during_purges_catches_up_and_removes_a_deleted_top
         },
     )
     .await;
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -126,7 +125,6 @@ async fn topics_and_records_survive_a_lost_disk_and_a_kill_after_purges() {
         }
         cluster.in_sync("orders").await;
     }
-    cluster.assert_no_panic();
 }
 
 #[test]

@@ -118,7 +118,6 @@ async fn a_search_on_any_node_returns_the_records_of_all_partitions() {
     assert_eq!(data["hits"].as_array().unwrap().len(), 15);
     let data = cluster.run("search orders -status:failed --size 1").await;
     assert_eq!(data["total"], i64::from(PARTITIONS) * EACH / 2);
-    cluster.assert_no_panic();
 }
 
 async fn asked_of_one_node(addr: SocketAddr) {
@@ -196,7 +195,6 @@ async fn a_record_with_new_fields_is_found_at_once_with_its_exact_text() {
         .unwrap();
     let parts = r#""_source":{"z":-943305.0469559873,"n":1.0}"#;
     assert!(String::from_utf8_lossy(&body).contains(parts), "{body:?}");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -217,7 +215,6 @@ async fn without_a_leader(word: &str) {
     for node in others(victim) {
         all_found(cluster.search(node)).await;
     }
-    cluster.assert_no_panic();
 }
 
 /// A leader without a majority may have outdated data, because it cannot know about a new leader.

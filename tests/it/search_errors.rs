@@ -26,7 +26,6 @@ async fn an_invalid_search_is_rejected_with_a_reason() {
     }
     assert_foreign_and_incomplete_requests_rejected(addr).await;
     all_found(addr).await;
-    cluster.assert_no_panic();
 }
 
 /// Path, body, expected status and expected error type.

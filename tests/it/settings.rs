@@ -146,6 +146,18 @@ async fn a_connection_stays_open_while_quiet_and_its_acl_request_gets_security_d
 }
 
 #[test]
+fn a_node_logs_debug_lines_only_if_the_setting_is_on() {
+    for is_on in [false, true] {
+        let user = User::new();
+        user.up(&[&format!("--set=node.debug={is_on}")]);
+        user.ok(&["kill", "leader"]);
+        user.ok(&["down"]);
+        let log = user.ok(&["logs"]);
+        assert_eq!(log.contains("DEBUG lost the connection to the peer"), is_on);
+    }
+}
+
+#[test]
 fn a_node_runs_with_the_number_of_threads_that_is_set() {
     for threads in [1, 3] {
         let user = User::new();

@@ -3,7 +3,7 @@
 use chronik_model::ClusterSpec;
 use chronik_supervisor::{
     ClusterEntry, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode, DirectoryError,
-    remove_abandoned,
+    PanicLog, remove_abandoned,
 };
 use futures::future::join_all;
 use serde_json::{Value, json};
@@ -30,6 +30,12 @@ struct Row {
 
 /// Removes abandoned ephemeral clusters and lists the rest. Fails if a directory cannot be read or removed.
 pub(crate) fn run(printer: &Printer, _: &Args) -> CommandResult {
+    // This is the last chance to say why a temporary cluster has ended.
+    let panics = clusters()?.into_iter().filter_map(|entry| {
+        let panic = PanicLog::of(&user_dirs(), &entry.name).supervisor_exit()?;
+        Some(format!("in cluster {}, {panic}", entry.name))
+    });
+    let panics = panics.collect();
     let swept = remove_abandoned(&user_dirs());
     swept.map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
     let rows = clusters()?.into_iter().map(row);
@@ -45,7 +51,7 @@ pub(crate) fn run(printer: &Printer, _: &Args) -> CommandResult {
         ]);
     }
     let data: Value = rows.iter().map(Row::json).collect();
-    let outcome = Outcome::new(data);
+    let outcome = Outcome::new(data).with_warnings(panics);
     if rows.is_empty() {
         printer.print_progress("no clusters; chronik-dev up starts one");
         return Ok(outcome);

@@ -8,6 +8,7 @@ use chronik_client::admin::BrokerAddresses;
 use chronik_model::{NodeExit, NodeSpec, unseal};
 use chronik_registry::client::RegistryClient;
 
+use crate::cli::context::panics;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
@@ -48,6 +49,9 @@ pub(crate) fn run(_: &Printer, args: &Args) -> CommandResult {
     if args.by_hand {
         spec.parent_pid = None;
     }
+    let cluster = spec.cluster_name.parse();
+    let cluster = cluster.map_err(|error| wrong_spec(format!("{path}: {error}")))?;
+    panics::exit_on_panic(&cluster, Some(spec.node));
     let exit = run_with_search_and_page(&spec);
     let outcome = Outcome::already_printed();
     Ok(match exit {
@@ -71,7 +75,7 @@ fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
         registry.clone(),
     );
     let search = chronik_search::router(name, brokers, registry, &spec.settings);
-    chronik_node::run(spec, search.merge(page))
+    chronik_node::run(spec, search.merge(page).merge(panics::routes_for_tests()))
 }
 
 fn wrong_spec(message: String) -> Failure {

@@ -7,12 +7,12 @@ use chronik_model::ClusterSpec;
 use chronik_ports::http::Router;
 use chronik_registry::client::RegistryClient;
 use chronik_supervisor::{
-    ClusterEvent, ControlError, Spawner, SupervisorExit, SupervisorSetup, launcher_gone,
-    read_request, supervise, write_events,
+    ClusterEvent, ClusterName, ControlError, Spawner, SupervisorExit, SupervisorSetup,
+    launcher_gone, read_request, supervise, write_events,
 };
 
 use crate::cli::context::cluster::user_dirs;
-use crate::cli::context::{open_files, project};
+use crate::cli::context::{open_files, panics, project};
 use crate::cli::output::advice::with_advice;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::Printer;
@@ -27,7 +27,12 @@ pub(crate) fn run(_: &Printer) -> CommandResult {
     nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o077));
     let request = read_request()
         .map_err(|source| Failure::system("cannot read a request from stdin", &source))?;
-    match supervise(setup()?, &request, write_events, launcher_gone()) {
+    match supervise(
+        setup(&request.cluster)?,
+        &request,
+        write_events,
+        launcher_gone(),
+    ) {
         Ok(SupervisorExit::Failed(error)) => Err(error.into()),
         Ok(SupervisorExit::Asked | SupervisorExit::Interrupted | SupervisorExit::Killed) => {
             Ok(Outcome::already_printed())
@@ -40,8 +45,10 @@ pub(crate) fn run(_: &Printer) -> CommandResult {
     }
 }
 
-/// What a supervisor in this process needs. Fails if the path of the program is unknown.
-pub(crate) fn setup() -> Result<SupervisorSetup, Failure> {
+/// Prepares this process to be the supervisor of `cluster`: from now on, a panic ends it. Fails if the path of the
+/// program is unknown.
+pub(crate) fn setup(cluster: &ClusterName) -> Result<SupervisorSetup, Failure> {
+    panics::exit_on_panic(cluster, None);
     let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
     Ok(SupervisorSetup {
@@ -66,9 +73,8 @@ fn page_routes(spec: &ClusterSpec) -> Router {
         chronik_search::disabled_router()
     };
     let advertised = spec.node_ids().map(|node| spec.port_in_metadata(node));
-    search.merge(chronik_browser::router(
-        &spec.name, brokers, advertised, registry,
-    ))
+    let page = chronik_browser::router(&spec.name, brokers, advertised, registry);
+    search.merge(page).merge(panics::routes_for_tests())
 }
 
 /// Reports on stdout, to the process that launched the supervisor, why the cluster cannot start.

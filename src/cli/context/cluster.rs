@@ -6,7 +6,7 @@ use chronik_client::BrokerProfile;
 use chronik_model::{Capability, ClusterSpec, NodeId};
 use chronik_project::{file_of, refuse_other_project};
 use chronik_supervisor::{
-    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, Selector, UserDirs,
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, PanicLog, Selector, UserDirs,
     find, list, load_spec, select,
 };
 
@@ -220,7 +220,9 @@ impl Cluster {
     /// Builds the "cluster is not running" error, with a hint on how to start it.
     pub(crate) fn not_running(&self) -> Failure {
         let message = format!("cluster {:?} is not running", self.name.as_str());
-        Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.command_line("up -d"))
+        let error = ControlError::new(ControlErrorCode::NotRunning, message);
+        let error = PanicLog::of(&user_dirs(), &self.name).explain(error);
+        Failure::from(error).hint(self.command_line("up -d"))
     }
 
     /// Loads the cluster's configuration. Fails if it cannot be loaded, or if the cluster's engine lacks `capability`.

@@ -23,7 +23,7 @@ pub(crate) async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, 
         .map_err(|error| ControlError::unusable_directory(&error))?;
     let spawner = Spawner::for_current_exe()
         .map_err(|source| Failure::system("cannot find the chronik-dev executable", &source))?;
-    let launched = launch(&spawner, request, log).await;
+    let launched = launch(&spawner, request, log, &user_dirs()).await;
     launched.map_err(|source| Failure::system("cannot launch a supervisor", &source))
 }
 
@@ -82,9 +82,12 @@ pub(crate) async fn start_with_project(
     }
 }
 
-/// Stops a cluster that this command has started. A failure is only a warning, because it must not replace the command's
-/// result.
+/// Stops a cluster that this command has started. Its panics and a failure to stop are only warnings, because they must
+/// not replace the command's result.
 pub(crate) async fn stop(printer: &Printer, supervisor: SupervisorProcess) {
+    for panic in supervisor.panics().read() {
+        printer.warn(format!("warning: {panic}"));
+    }
     if let Err(error) = supervisor.stop().await {
         printer.warn(format!("warning: {error}"));
         // If this fails, the next `run` removes the directory.

@@ -12,6 +12,7 @@ pub(super) mod full_disk;
 pub(super) mod launch;
 pub(super) mod log_position;
 pub(super) mod open_files;
+pub(super) mod panics;
 pub(super) mod postgres;
 pub(super) mod project;
 pub(super) mod runtime;

@@ -220,6 +220,11 @@ pub const BROKER: &[ConfigKey] = &[
         "Maximum number of partitions in the cluster, without those of internal topics.",
     )
     .between(1, 100_000),
+    boolean(
+        "node.debug",
+        Text("false"),
+        "Whether a node's log also has debug lines, and the progress of each Raft group.",
+    ),
     int(
         "node.threads",
         Text("0"),

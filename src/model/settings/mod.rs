@@ -239,6 +239,11 @@ impl Settings {
         Duration::from_millis(self.number("offsets.retention.ms", minutes * 60_000))
     }
 
+    /// Whether a node's log has debug lines.
+    pub fn logs_debug_lines(&self) -> bool {
+        self.flag("node.debug", false)
+    }
+
     /// The threads of a node's async runtime: the setting `node.threads`, or else the node's share of `cores`. When three
     /// nodes with two threads each run on two cores, an append spends a fifth of its time on thread wake-ups.
     pub fn node_threads(&self, cores: usize, nodes: usize) -> usize {

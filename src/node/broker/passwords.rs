@@ -1,7 +1,7 @@
 //! The passwords of the users: those of the project file, unless an administrator has changed them since (KIP-554).
 
 use chronik_model::security::{Mechanism, Secret};
-use tokio::task::spawn_blocking;
+use chronik_ports::panics::contain_blocking;
 
 use crate::cluster::Cluster;
 use crate::metadata::scram::ScramCredential;
@@ -21,9 +21,7 @@ pub(super) async fn scram_credential(
     match stored_password(cluster, mechanism, user)? {
         StoredPassword::Salted(credential) => Some(credential),
         StoredPassword::OfProject(password) => {
-            let salting =
-                spawn_blocking(move || ScramCredential::of_password(mechanism, &password));
-            salting.await.ok()
+            contain_blocking(move || ScramCredential::of_password(mechanism, &password)).await
         }
     }
 }
@@ -37,7 +35,7 @@ pub(super) async fn is_right(cluster: &Cluster, user: &str, password: &str) -> b
             Some(StoredPassword::OfProject(stored)) => stored.matches(password.as_bytes()),
             Some(StoredPassword::Salted(credential)) => {
                 let password = Secret(password.to_owned());
-                let salting = spawn_blocking(move || credential.is_of(mechanism, &password));
+                let salting = contain_blocking(move || credential.is_of(mechanism, &password));
                 salting.await.unwrap_or(false)
             }
         };

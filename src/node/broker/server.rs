@@ -5,10 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_ports::panics::contain_async;
+use futures::FutureExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
-use tracing::{debug, error, info};
+use tracing::{debug, info};
 
 use super::connection::{self, CloseReason, ConnectionContext, FrameHandler};
 use super::stats::BrokerStats;
@@ -23,7 +25,7 @@ const LOG_PAUSE: Duration = Duration::from_secs(10);
 const LOGGED_REASONS: usize = 100;
 
 /// Accepts and serves Kafka connections until `shared.shutdown` is canceled. Then gives the open connections a grace
-/// period to finish, and closes the rest. An error on one connection does not stop the server.
+/// period to finish, and closes the rest. An error or a panic on one connection does not stop the server.
 pub(super) async fn serve<S: FrameHandler>(
     listeners: Vec<TcpListener>,
     shared: Arc<ConnectionContext<S>>,
@@ -45,7 +47,8 @@ pub(super) async fn serve<S: FrameHandler>(
                 stats.accepted.add(1);
                 let shared = Arc::clone(&shared);
                 let stats = Arc::clone(&stats);
-                connections.spawn(serve_one(stream, client, shared, stats));
+                let served = serve_one(stream, client, shared, stats);
+                connections.spawn(contain_async(served).map(Option::flatten));
             }
         }
     }
@@ -109,14 +112,10 @@ struct ConnectionLog {
 
 impl ConnectionLog {
     fn report(&mut self, ended: Result<Option<FaultyClient>, JoinError>) {
-        match ended {
-            Ok(Some((client, reason))) => {
-                if self.is_due(&reason, Instant::now()) {
-                    info!(%client, reason, "closed the connection of a client");
-                }
-            }
-            Err(error) if error.is_panic() => error!(%error, "a connection task panicked"),
-            Ok(None) | Err(_) => {}
+        if let Ok(Some((client, reason))) = ended
+            && self.is_due(&reason, Instant::now())
+        {
+            info!(%client, reason, "closed the connection of a client");
         }
     }
 

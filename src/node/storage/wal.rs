@@ -412,11 +412,7 @@ fn write_zeros(file: &DiskFile, range: Range<u64>) -> io::Result<()> {
 }
 
 fn joined(making: JoinHandle<io::Result<DiskFile>>) -> io::Result<DiskFile> {
-    making.join().unwrap_or_else(|_| {
-        Err(io::Error::other(
-            "the creation of a write-ahead log file panicked",
-        ))
-    })
+    making.join().expect("a panic has ended the process")
 }
 
 /// A batch as slices. Headers, small payloads and padding are in one buffer; large payloads are not

@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 
 pub use self::access::{Access, Login};
 pub use self::workers::{WorkerError, WorkerThreads};
+use crate::panics::contain_async;
 
 /// Time for a client to send a complete request head, counted from the start of the connection or
 /// from the previous response. After that the connection is closed.
@@ -99,11 +100,12 @@ async fn serve_at_most(most: usize, listeners: Vec<TcpListener>, router: Router)
         };
         let Some(permit) = acquire_slot(&permits, &limit_reached).await else {
             crate::report_limit(Limit::HttpConnections(most));
-            connections.spawn(reject_connection(stream));
+            connections.spawn(contain_async(reject_connection(stream)));
             continue;
         };
         let close_idle = limit_reached.subscribe();
-        connections.spawn(connection(stream, router.clone(), permit, close_idle));
+        let served = connection(stream, router.clone(), permit, close_idle);
+        connections.spawn(contain_async(served));
     }
 }
 

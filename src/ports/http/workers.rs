@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
+use crate::panics::contain;
+
 /// The requests that run at the same time. This limits their memory.
 const MAX_THREADS: usize = 4;
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -67,7 +69,7 @@ impl WorkerThreads {
         std::thread::Builder::new()
             .name("http-worker".into())
             .stack_size(self.stack_bytes)
-            .spawn(run)?;
+            .spawn(|| contain(run))?;
         Ok(result.await.map_err(io::Error::other)??)
     }
 }

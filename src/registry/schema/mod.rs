@@ -233,10 +233,11 @@ impl Bundle {
                     STACK_BYTES
                         + STACK_PER_TEXT_BYTE * self.texts().map(String::len).sum::<usize>(),
                 )
-                .spawn_scoped(scope, parse);
+                .spawn_scoped(scope, || chronik_ports::panics::contain(parse));
             thread
                 .map_err(error)?
                 .join()
+                .flatten()
                 .map_err(|_panic| error("the parser failed"))?
         })
     }

@@ -14,7 +14,6 @@ mod subjects;
 mod tests;
 
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitStatus;
 
 use axum::Router;
@@ -26,6 +25,7 @@ use chronik_client::admin::BrokerAddresses;
 use chronik_model::ClusterSpec;
 use chronik_model::setup::AWAITED_SETUP;
 use chronik_ports::http::{self, Access, BodyError};
+use chronik_ports::panics::contain;
 use chronik_ports::{BindError, bind_address, bind_loopback};
 use serde_json::Value;
 use tokio::net::TcpListener;
@@ -177,10 +177,8 @@ async fn execute(store: &mut Store, queued: &QueuedRequest) -> Result<Value> {
         store.flush().await?;
     }
     let mut changes = Vec::new();
-    let response = catch_unwind(AssertUnwindSafe(|| {
-        routes::handle(store.state(), request, &mut changes)
-    }))
-    .map_err(|_panic| RegistryError::Internal)??;
+    let response = contain(|| routes::handle(store.state(), request, &mut changes))
+        .map_err(|_panic| RegistryError::Internal)??;
     if !changes.is_empty() {
         store.write(changes).await?;
     }

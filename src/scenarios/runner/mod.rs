@@ -282,6 +282,7 @@ async fn clean_up(
     if !matches!(run.plan.target, Target::Fresh(_)) {
         warnings.extend(run.delete_all_topics().await);
     }
+    run.cluster.record_panics(&recorder);
     let mut result = ended.and_then(|ending| conclude(&recorder, began, ending));
     if let (Ok(ran), Some(keep)) = (&mut result, &run.plan.keep)
         && let Err(error) = keep_files(&run, keep, &mut ran.report).await
@@ -315,7 +316,8 @@ async fn outside_cause(run: &ScenarioRun, report: &RunReport) -> Option<ControlE
     if handle.has_stopped().await {
         let message =
             "the cluster's supervisor ended while the scenario ran, so there is no verdict";
-        return Some(ControlError::new(ControlErrorCode::NotRunning, message));
+        let error = ControlError::new(ControlErrorCode::NotRunning, message);
+        return Some(handle.panics().explain(error));
     }
     let is_wait = |invariant| matches!(invariant, Invariant::Progress | Invariant::Expectations);
     if !report.check.violations().all(|one| is_wait(one.invariant)) {

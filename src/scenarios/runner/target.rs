@@ -22,7 +22,7 @@ use tokio::task::JoinSet;
 use super::RunPlan;
 use crate::FaultCommands;
 use crate::error::ScenarioError;
-use crate::history::{Event, Milestone, NodeChange, NodeEvent};
+use crate::history::{Event, Expectation, Milestone, NodeChange, NodeEvent};
 use crate::metrics::FORMED;
 use crate::workload::{Brokers, ProcessRole, Recorder, brokers, protocol_check};
 
@@ -204,7 +204,9 @@ impl TargetCluster {
             ControlError::from_error(ControlErrorCode::Precondition, &error)
         };
         let spawner = Spawner::for_current_exe().map_err(refused)?;
-        let mut launched = launch(&spawner, &request, log).await.map_err(refused)?;
+        let mut launched = launch(&spawner, &request, log, &plan.user_dirs)
+            .await
+            .map_err(refused)?;
         launched.wait_ready(|event| record(recorder, event)).await?;
         recorder.record(Event::Milestone(Milestone {
             at: recorder.now(),
@@ -274,6 +276,17 @@ impl TargetCluster {
             guard: None,
             events: JoinSet::new(),
         })
+    }
+
+    /// Records each panic since the cluster was started as a broken expectation. A panic that has ended only one
+    /// request leaves no other trace in the history, because clients retry.
+    pub(super) fn record_panics(&self, recorder: &Recorder) {
+        for panic in self.handle.iter().flat_map(|handle| handle.panics().read()) {
+            let why = format!("at {}, {panic}", panic.time);
+            let broken =
+                Expectation::broken(recorder.now(), "no process of the cluster panics", why);
+            recorder.record(broken.into());
+        }
     }
 
     /// Stops recording node events.

@@ -375,6 +375,7 @@ impl Supervisor {
             limits: self.limits.clone(),
             refusals: self.refusals.clone(),
             losses: Vec::new(),
+            panics: Vec::new(),
             direct: self.spec.direct,
             ephemeral: self.spec.ephemeral,
             supervisor_pid: std::process::id(),

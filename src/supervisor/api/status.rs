@@ -18,6 +18,7 @@ use super::event::StartPhase;
 use super::exit::LastErrors;
 use super::fault::{Fault, FaultId};
 use super::project::SetupStatus;
+use super::panic::Panic;
 
 /// A completed phase of the start.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
@@ -134,6 +135,9 @@ pub struct ClusterStatus {
     /// Partitions that have lost records; absent if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<LostRecords>,
+    /// The panics since the cluster was started; absent if there are none. [`crate::ClusterHandle::status`] adds them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub panics: Vec<Panic>,
     /// Whether Raft connections run without relays.
     pub direct: bool,
     /// Whether the directory is removed when the cluster stops.

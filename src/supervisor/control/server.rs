@@ -13,6 +13,7 @@ use std::time::Duration;
 use chronik_model::defaults::CHECK_FILES_EVERY;
 use chronik_model::show_duration;
 use chronik_ports::ACCEPT_PAUSE;
+use chronik_ports::panics::contain_async;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
@@ -155,7 +156,7 @@ async fn serve_client(stream: UnixStream, context: ControlContext) {
         guarded: false,
         context,
     };
-    client.listen().await;
+    contain_async(client.listen()).await;
     if client.guarded {
         // After an error, `status` shows the faults that remain.
         drop(injector::heal(&mut client.context, HealScope::All).await);

@@ -29,6 +29,7 @@ use crate::probe::wait_until_ports_close;
 use crate::process::lines::Lines;
 use crate::relay::peers::link_probe::{self, LinkProbeError};
 use crate::state_dir::ClusterDir;
+use crate::state_dir::panic_log::PanicLog;
 use crate::state_dir::user_dirs::{UserDirs, socket_name};
 
 /// How long a new supervisor may take to bind its socket.
@@ -53,6 +54,7 @@ const ACTION_TIMEOUT: Duration = Duration::from_mins(10);
 pub struct ClusterHandle {
     name: ClusterName,
     dir: ClusterDir,
+    panics: PanicLog,
     /// The process id of the only supervisor that this handle may reach; `None` for any.
     supervisor: Option<i32>,
 }
@@ -64,6 +66,7 @@ impl ClusterHandle {
         let handle = Self {
             name: name.clone(),
             dir,
+            panics: PanicLog::of(user_dirs, name),
             supervisor: None,
         };
         drop(handle.dial().await?);
@@ -89,9 +92,15 @@ impl ClusterHandle {
         &self.dir
     }
 
-    /// The current status, including the nodes' partition counts and lag. Fails if the supervisor does not respond.
+    pub fn panics(&self) -> &PanicLog {
+        &self.panics
+    }
+
+    /// The current status, including the nodes' partition counts, lag and panics. Fails if the supervisor does not respond.
     pub async fn status(&self) -> Result<ClusterStatus, ControlError> {
-        self.request(&Request::Status, ANSWER_TIMEOUT).await
+        let status = self.request(&Request::Status, ANSWER_TIMEOUT).await?;
+        let panics = self.panics.read();
+        Ok(ClusterStatus { panics, ..status })
     }
 
     /// Returns the cluster status without partition counts and lag. The nodes are not queried, so a paused node cannot
@@ -366,7 +375,9 @@ impl ClusterHandle {
         let silent = |why: &str| locked(&self.name, self.dir.path(), why);
         let line = line.map_err(|_elapsed| silent("its supervisor does not answer"))?;
         let Ok(Some(line)) = line else {
-            return Err(not_running(&self.name).with_detail("its supervisor has just exited"));
+            return Err(self
+                .not_running()
+                .with_detail("its supervisor has just exited"));
         };
         let response: Response<T> = serde_json::from_str(&line).map_err(|_| {
             silent("its supervisor may be another version of chronik-dev")
@@ -389,7 +400,10 @@ impl ClusterHandle {
     ) -> Result<(), ControlError> {
         let line = serde_json::to_string(request).expect("a request is plain data") + "\n";
         let sent = connection.requests.write_all(line.as_bytes()).await;
-        sent.map_err(|error| not_running(&self.name).with_detail(format!("caused by: {error}")))
+        sent.map_err(|error| {
+            self.not_running()
+                .with_detail(format!("caused by: {error}"))
+        })
     }
 
     /// Connects. A supervisor that holds the lock may not have bound its socket yet, so this
@@ -399,14 +413,15 @@ impl ClusterHandle {
         loop {
             let error = match self.connect_once().await {
                 Ok(stream) if self.supervisor.is_some() && self.supervisor != peer_pid(&stream) => {
-                    return Err(not_running(&self.name)
+                    return Err(self
+                        .not_running()
                         .with_detail("another supervisor has taken its place"));
                 }
                 Ok(stream) => return Ok(Connection::new(stream)),
                 Err(error) => error,
             };
             if !self.dir.is_locked() {
-                return Err(not_running(&self.name));
+                return Err(self.not_running());
             }
             if Instant::now() > deadline || !is_temporary(&error) {
                 let locked = locked(&self.name, self.dir.path(), "no supervisor answers");
@@ -414,6 +429,10 @@ impl ClusterHandle {
             }
             sleep(CONNECT_AGAIN).await;
         }
+    }
+
+    fn not_running(&self) -> ControlError {
+        self.panics.explain(not_running(&self.name))
     }
 
     async fn connect_once(&self) -> io::Result<UnixStream> {

@@ -21,6 +21,8 @@ use crate::api::{
 };
 use crate::process::lines::Lines;
 use crate::process::spawn::{Spawner, send_signal};
+use crate::state_dir::panic_log::PanicLog;
+use crate::state_dir::user_dirs::UserDirs;
 
 /// The launcher sends this line before it exits, to leave the cluster running.
 const DETACH: &str = "detach";
@@ -34,6 +36,7 @@ pub struct SupervisorProcess {
     child: Child,
     stdin: Option<ChildStdin>,
     events: Lines<ChildStdout>,
+    panics: PanicLog,
 }
 
 /// How the cluster stopped.
@@ -51,6 +54,7 @@ pub async fn launch(
     spawner: &Spawner,
     request: &LaunchRequest,
     log: std::fs::File,
+    user_dirs: &UserDirs,
 ) -> io::Result<SupervisorProcess> {
     let mut child = spawner.spawn_supervisor(log)?;
     let mut stdin = child.stdin.take().expect("its stdin is piped");
@@ -61,10 +65,15 @@ pub async fn launch(
         child,
         stdin: Some(stdin),
         events,
+        panics: PanicLog::of(user_dirs, &request.cluster),
     })
 }
 
 impl SupervisorProcess {
+    pub fn panics(&self) -> &PanicLog {
+        &self.panics
+    }
+
     /// The next event; `None` if the supervisor has exited.
     pub async fn next(&mut self) -> Option<ClusterEvent> {
         while let Ok(Some(line)) = self.events.next().await {
@@ -85,7 +94,8 @@ impl SupervisorProcess {
         }
         let how = status.map_or_else(|error| error.to_string(), |status| status.to_string());
         let message = "the supervisor exited without reporting a result";
-        ControlError::new(ControlErrorCode::Bug, message).with_detail(how)
+        self.panics
+            .explain(ControlError::new(ControlErrorCode::Bug, message).with_detail(how))
     }
 
     /// Waits until the cluster is ready, and reports every event until then. Fails if the start fails, or the

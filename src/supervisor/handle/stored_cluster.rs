@@ -5,6 +5,7 @@ use std::path::Path;
 use chronik_model::ClusterSpec;
 
 use crate::api::{ClusterName, ControlError, ControlErrorCode, Problem};
+use crate::state_dir::panic_log::PanicLog;
 use crate::state_dir::user_dirs::UserDirs;
 use crate::state_dir::{ClaimResult, ClusterDir, DirectoryError, claim_existing, find};
 
@@ -46,7 +47,7 @@ pub(super) fn find_dir(
     user_dirs: &UserDirs,
     name: &ClusterName,
 ) -> Result<ClusterDir, ControlError> {
-    find(user_dirs, name).ok_or_else(|| no_cluster(name))
+    find(user_dirs, name).ok_or_else(|| PanicLog::of(user_dirs, name).explain(no_cluster(name)))
 }
 
 fn no_cluster(name: &ClusterName) -> ControlError {

@@ -19,6 +19,7 @@ pub(crate) mod forwarder_dir;
 mod identity;
 mod link;
 pub(crate) mod log_rotation;
+pub(crate) mod panic_log;
 pub(crate) mod project_state;
 #[cfg(test)]
 mod tests;

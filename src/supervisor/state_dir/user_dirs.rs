@@ -48,6 +48,11 @@ impl UserDirs {
         self.data_home.join("chronik-dev/engines")
     }
 
+    /// The directory with one file for each cluster that has panicked.
+    pub(crate) fn panics_dir(&self) -> PathBuf {
+        self.data_home.join("chronik-dev/panics")
+    }
+
     /// The log of a detached supervisor: its stderr.
     pub fn supervisor_log(&self, name: &ClusterName) -> PathBuf {
         self.supervisor_logs().join(format!("{name}.log"))

@@ -10,7 +10,6 @@ async fn loses_in_a_partition(bug: &str) {
     let cluster = infested(bug).await;
     let report = check_during(&cluster, isolate_leader(&cluster)).await;
     assert!(report.counts.lost > Some(0), "no acked record was lost");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -28,7 +27,6 @@ async fn the_planted_bug_that_acks_during_shutdown_loses_acked_records() {
     let cluster = infested("ack-while-leaving").await;
     let report = check_during(&cluster, replace_leader(&cluster, "stop")).await;
     assert!(report.counts.lost > Some(0), "no acked record was lost");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -41,7 +39,6 @@ async fn the_planted_bug_that_acks_before_fsync_loses_acked_records() {
     cluster.in_sync("orders").await;
     let lost = orders.check().await.counts.lost;
     assert!(lost > Some(0), "no acked record was lost");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -67,7 +64,6 @@ async fn the_planted_bug_that_acks_without_a_majority_loses_acked_records() {
         .iter()
         .find(|record| record.value.as_ref().is_some_and(|value| *value == acked));
     assert_eq!(found, None, "the log has the record that was acked alone");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

@@ -23,7 +23,6 @@ async fn the_planted_bug_that_loses_producer_state_on_failover_duplicates_record
     let report = check_during(&cluster, replace_leader(&cluster, "kill")).await;
     let duplicated = report.counts.duplicated;
     assert!(duplicated > Some(0), "no record is duplicated");
-    cluster.assert_no_panic();
 }
 
 /// Runs a short load of idempotent producers on `orders`, and checks the logs.
@@ -45,7 +44,6 @@ async fn the_planted_bug_that_drops_the_last_record_of_a_batch_loses_acked_recor
     let cluster = infested("last-record-dropped").await;
     let report = check_load(&cluster, 1).await;
     is_each_hundredth(&report, report.counts.lost.unwrap());
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -56,7 +54,6 @@ async fn the_checker_detects_the_record_values_that_a_planted_bug_corrupts() {
         &report,
         report.invariant(Invariant::NoPhantomRecords).broken,
     );
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -65,7 +62,6 @@ async fn the_checker_detects_the_planted_bug_that_puts_records_in_the_wrong_part
     let report = check_load(&cluster, 6).await;
     let astray = report.invariant(Invariant::NoPhantomRecords).broken;
     assert!(astray > 0, "every record is in its own partition");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -74,7 +70,6 @@ async fn the_planted_bug_that_corrupts_follower_records_fails_the_replica_compar
     let report = check_load(&cluster, 1).await;
     let differ = report.invariant(Invariant::ReplicasConverge).broken;
     assert!(differ > 0, "all replicas are equal");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -91,7 +86,6 @@ async fn the_planted_offset_rewind_bug_lowers_committed_offsets_after_a_restart(
     cluster.run("kill all").await;
     cluster.run("start all").await;
     assert_eq!(read_committed(&cluster).await, 23);
-    cluster.assert_no_panic();
 }
 
 async fn read_committed(cluster: &Cluster) -> i64 {
@@ -126,7 +120,6 @@ async fn the_planted_topic_loss_bug_removes_a_topic_from_metadata_after_a_restar
         assert_eq!(view.topic("orders"), None, "{node} still knows the topic");
     }
     cluster.create_topic("orders", 1).await;
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -146,7 +139,6 @@ async fn the_planted_leader_epoch_bug_keeps_the_epoch_at_1_after_a_failover() {
     let epochs = epochs(&cluster, second).await;
     assert!(epochs.len() > 1, "{epochs:?}");
     assert!(epochs.iter().all(|epoch| *epoch == 1), "{epochs:?}");
-    cluster.assert_no_panic();
 }
 
 /// The leader epochs of the batches of `orders/0`, as one node returns them.

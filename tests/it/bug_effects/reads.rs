@@ -24,7 +24,6 @@ async fn the_planted_bug_that_lets_a_new_leader_serve_too_early_lowers_the_high_
     };
     let went_back = Box::pin(orders.during(action)).await;
     assert!(went_back.is_some(), "no high watermark went back");
-    cluster.assert_no_panic();
 }
 
 async fn killing(cluster: &Cluster) {
@@ -78,7 +77,6 @@ async fn the_planted_bug_that_ignores_the_high_watermark_exposes_uncommitted_rec
     let read = replica.read(beyond, SOON).await;
     assert!(read.end > committed, "no uncommitted record was read");
     cluster.run("heal").await;
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]
@@ -108,7 +106,6 @@ async fn the_planted_bug_that_skips_a_fetched_batch_makes_a_consumer_miss_record
     let least = sizes.iter().min();
     let most = sizes.iter().max();
     assert!(least < most, "every read is whole: {sizes:?}");
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

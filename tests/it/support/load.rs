@@ -240,7 +240,6 @@ impl<'a> Loaded<'a> {
 
     /// Checks that every record was acked, and that every replica has exactly the sent records.
     pub(crate) async fn judge(self) {
-        let cluster = self.cluster;
         let unacked = self.unacked();
         assert!(unacked.is_empty(), "never acked: {unacked:?}");
         let report = self.check().await;
@@ -250,7 +249,6 @@ impl<'a> Loaded<'a> {
             let found = report.invariant(invariant);
             assert_eq!(found.result, InvariantResult::Passed, "{found:#?}");
         }
-        cluster.assert_no_panic();
     }
 
     fn unacked(&self) -> BTreeSet<ValueId> {

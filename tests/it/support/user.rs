@@ -1,7 +1,7 @@
 //! Runs `chronik-dev` as a user with a separate home directory.
 //!
 //! Dropping a [`User`] stops every cluster of its home directory, so that no process is left
-//! behind.
+//! behind. It fails the test if a node or a supervisor has panicked.
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, Lines, Seek, Write};
@@ -173,6 +173,18 @@ impl User {
         }
     }
 
+    /// Removes and returns the panics of all clusters that this user has had, also of temporary ones.
+    pub(crate) fn take_panics(&self) -> String {
+        let files = std::fs::read_dir(self.path("data/chronik-dev/panics"));
+        let take = |file: std::io::Result<std::fs::DirEntry>| {
+            let path = file.unwrap().path();
+            let text = std::fs::read_to_string(&path).unwrap();
+            std::fs::remove_file(path).unwrap();
+            text
+        };
+        files.into_iter().flatten().map(take).collect()
+    }
+
     /// Starts a command without waiting for its end.
     pub(crate) fn spawn(&self, words: &[&str]) -> Foreground {
         Foreground::spawn(self.command(words))
@@ -215,6 +227,11 @@ impl Drop for User {
     fn drop(&mut self) {
         let output = self.run(&["down", "--all"]);
         if !std::thread::panicking() {
+            assert_eq!(
+                self.take_panics(),
+                "",
+                "a node or a supervisor has panicked"
+            );
             assert!(output.status.success(), "{}", describe_output(&output));
         }
     }

@@ -387,7 +387,6 @@ async fn transactions_are_atomic_across_aborts_fencing_coordinator_failover_and_
     shows(&cluster, &["a", "b", "c"]).await;
     second.end(true).await.unwrap();
     shows(&cluster, &["a", "b", "c", "d"]).await;
-    cluster.assert_no_panic();
 }
 
 #[tokio::test]

@@ -12,8 +12,8 @@ use chronik_model::defaults::{
 use chronik_platform::MAX_SOCKET_PATH;
 use chronik_ports::Family;
 use chronik_supervisor::{
-    ClusterHandle, ClusterName, ClusterStatus, PortConflict, UserDirs, escape, find, list,
-    lock_abandoned,
+    ClusterHandle, ClusterName, ClusterStatus, PanicLog, PortConflict, UserDirs, escape, find,
+    list, lock_abandoned,
 };
 use nix::sys::resource::{Resource, getrlimit};
 
@@ -119,6 +119,7 @@ pub(super) fn check_machine(
     }
     findings.extend(disk::examine(&disks(user_dirs)));
     findings.extend(leftovers(user_dirs));
+    findings.extend(panics(user_dirs));
     findings
 }
 
@@ -320,6 +321,21 @@ fn leftovers(user_dirs: &UserDirs) -> Vec<Finding> {
         findings.push(Finding::good("leftovers", "nothing was left behind"));
     }
     findings
+}
+
+/// The last panic of each cluster that has had one.
+fn panics(user_dirs: &UserDirs) -> impl Iterator<Item = Finding> {
+    PanicLog::clusters(user_dirs)
+        .into_iter()
+        .filter_map(|name| {
+            let log = PanicLog::of(user_dirs, &name);
+            let text = format!("in cluster {name}, {}", log.read().pop()?);
+            let path = log.path().display();
+            let fix = format!(
+                "this is a bug in chronik-dev: please report it with {path}, then delete that file"
+            );
+            Some(Finding::good("panics", text).with_problem(Severity::Poor, fix))
+        })
 }
 
 /// The logs of supervisors whose cluster does not exist any more.

@@ -327,7 +327,7 @@ fn foreground(
         cancel_at_end_of_stdin(stop.clone());
     }
     let exit = supervise(
-        super::supervise::setup()?,
+        super::supervise::setup(&request.cluster)?,
         request,
         |events| watch(output, events),
         stop.cancelled_owned(),
@@ -453,6 +453,7 @@ mod tests {
             leaderless_partitions: Vec::new(),
             retries: Vec::new(),
             losses: Vec::new(),
+            panics: Vec::new(),
             direct: false,
             ephemeral: false,
             engine_version: None,

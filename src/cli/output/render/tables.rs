@@ -90,6 +90,8 @@ pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity)
     parts.extend(losses.map(|loss| format!("{} {loss}", style.yellow("note:"))));
     let dead = status.nodes.iter().filter(|node| node.died);
     parts.extend(dead.map(|node| death(&status.cluster, node, style)));
+    let panics = status.panics.iter();
+    parts.extend(panics.map(|panic| format!("{} {panic}", style.red("bug:"))));
     parts.join("\n")
 }
 

@@ -20,9 +20,9 @@ pub(crate) async fn handle(
     request: &DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let storage = cx.cluster.storage.clone();
-    let space = tokio::task::spawn_blocking(move || storage.disk_space()).await;
+    let space = chronik_ports::panics::contain_blocking(move || storage.disk_space()).await;
     // -1 if unknown, as in Kafka.
-    let (total, usable) = space.ok().and_then(Result::ok).unwrap_or((-1, -1));
+    let (total, usable) = space.and_then(Result::ok).unwrap_or((-1, -1));
     let me = cx.cluster.spec().node;
     let hosted = cx.cluster.local_replicas();
     // Clients do not see the copy of an extra voter.

@@ -113,7 +113,7 @@ async fn look_up(
 async fn off_thread(
     search: impl FnOnce() -> Result<Option<TimestampHit>, ResponseError> + Send + 'static,
 ) -> Result<Option<TimestampHit>, ResponseError> {
-    let found = tokio::task::spawn_blocking(search).await;
+    let found = chronik_ports::panics::contain_blocking(search).await;
     found.unwrap_or(Err(ResponseError::KafkaStorageError))
 }
 

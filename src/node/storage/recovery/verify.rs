@@ -56,8 +56,7 @@ pub(super) fn verify_all(
             .collect();
         let mut all = verify_share(0)?;
         for other in others {
-            let panicked = |_| Err(io::Error::other("the check of a log panicked"));
-            all.extend(other.join().unwrap_or_else(panicked)?);
+            all.extend(other.join().expect("a panic has ended the process")?);
         }
         Ok::<_, io::Error>(all)
     })?;

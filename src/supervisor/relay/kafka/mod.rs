@@ -31,6 +31,7 @@ use chronik_client::{BrokerAddress, BrokerProfile};
 use chronik_model::security::{Secret, Security};
 use chronik_model::{ClientListener, ClusterSpec, Limit, NodeId};
 use chronik_platform::open_file_limit;
+use chronik_ports::panics::contain_async;
 use chronik_ports::{
     BindError, Family, accept, bind_address, bind_listener, bind_loopback, report_limit,
 };
@@ -291,7 +292,7 @@ async fn serve<F>(
         tokio::select! {
             (client, _) = accept(&listener) => match Arc::clone(&slots).try_acquire_owned() {
                 Ok(slot) => {
-                    connections.spawn(relay(client).map(|()| drop(slot)));
+                    connections.spawn(contain_async(relay(client)).map(|_| drop(slot)));
                 }
                 Err(_exhausted) => report_limit(Limit::OpenFiles(open_file_limit())),
             },

@@ -9,7 +9,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{broadcast, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
-use tracing::debug;
 
 use super::connection::{HeldConnection, Route, relay_connection, set_socket_options};
 use crate::api::LinkEffect;
@@ -99,7 +98,6 @@ impl Relay {
         listener.set_nonblocking(true)?;
         let listener = TcpListener::from_std(listener)?;
         let address = listener.local_addr()?;
-        debug!(%address, %upstream, "relay is listening");
         let (control, state) = watch::channel(EdgeState::NO_FAULTS);
         let mut tasks = JoinSet::new();
         let held = broadcast::Sender::new(MAX_CONNECTIONS);
@@ -163,10 +161,7 @@ async fn accept(listener: &TcpListener) -> TcpStream {
             // Setting the options fails if the connection has already ended.
             Ok((client, _)) if set_socket_options(&client).is_ok() => return client,
             Ok(_) => {}
-            Err(error) => {
-                debug!(%error, "relay cannot accept a connection");
-                sleep(ACCEPT_PAUSE).await;
-            }
+            Err(_) => sleep(ACCEPT_PAUSE).await,
         }
     }
 }

@@ -242,15 +242,6 @@ impl Cluster {
     pub(crate) fn log(&self, node: NodeId) -> String {
         self.launched.log(node)
     }
-
-    /// Fails if a node of this cluster has panicked.
-    pub(crate) fn assert_no_panic(&self) {
-        for node in NODES {
-            let log = self.log(node);
-            let panic = log.lines().find(|line| line.contains("panicked"));
-            assert_eq!(panic, None, "{node} panicked");
-        }
-    }
 }
 
 /// All nodes except one.

@@ -42,6 +42,7 @@ pub(crate) fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         stuck: Vec::new(),
         retries: Vec::new(),
         losses: Vec::new(),
+        panics: Vec::new(),
         disk_full: false,
         sync_delay_us: None,
         leaving: false,

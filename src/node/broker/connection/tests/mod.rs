@@ -24,6 +24,7 @@ const HELD: u8 = b'h';
 const SILENT: u8 = b's';
 const FATAL: u8 = b'f';
 const GARBAGE: u8 = b'g';
+const PANIC: u8 = b'!';
 
 /// Returns each frame as its response. Held requests wait for [`Held::release`].
 #[derive(Debug, Default)]
@@ -101,6 +102,7 @@ impl FrameHandler for Echo {
         match frame.first() {
             Some(&GARBAGE) | None => Err(CloseReason::Rejected("garbage".to_owned())),
             Some(&FATAL) => Ok(async { Reply::Close("asked to".to_owned()) }.boxed()),
+            Some(&PANIC) => Ok(async move { panic_if_contained(&frame) }.boxed()),
             Some(&SILENT) => Ok(async { Reply::Nothing }.boxed()),
             Some(&ECHO) => Ok(async move { answer(&frame) }.boxed()),
             Some(_) => Ok(self.hold(frame)),
@@ -125,6 +127,12 @@ impl Echo {
         }
         .boxed()
     }
+}
+
+/// In a real node, any other panic would end the process.
+fn panic_if_contained(body: &[u8]) -> Reply {
+    assert!(!chronik_ports::panics::is_contained(), "a bug in a handler");
+    answer(body)
 }
 
 fn answer(body: &[u8]) -> Reply {
@@ -197,6 +205,17 @@ async fn is_closed(stream: &mut TcpStream) -> bool {
         .read_to_end(&mut rest)
         .await
         .map_or(true, |_| rest.is_empty())
+}
+
+#[tokio::test]
+async fn a_panic_in_a_handler_closes_only_its_connection() {
+    let bench = bench(default_limits()).await;
+    let mut other = bench.connect().await;
+    let mut client = bench.connect().await;
+    send(&mut client, &[PANIC]).await;
+    assert!(client.read_u8().await.is_err());
+    send(&mut other, b"e1").await;
+    assert_eq!(receive(&mut other).await, b"e1");
 }
 
 #[tokio::test]

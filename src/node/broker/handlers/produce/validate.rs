@@ -107,12 +107,13 @@ pub(crate) async fn validate_in_thread(
     let permit = DECOMPRESSION_PERMITS.acquire().await;
     let thread = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        validate(&cx, version, request)
+        chronik_ports::panics::contain(|| validate(&cx, version, request))
     });
-    match thread.await.map_err(tokio::task::JoinError::try_into_panic) {
-        Ok(validated) => validated,
-        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+    match thread.await {
+        Ok(Ok(validated)) => validated,
+        // This ends the connection.
+        Ok(Err(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, and drops this task too.
-        Err(Err(_cancelled)) => std::future::pending().await,
+        Err(_cancelled) => std::future::pending().await,
     }
 }

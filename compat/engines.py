@@ -67,14 +67,6 @@ def commands(binary):
             time.sleep(0.01)
 
 
-def compare(binary):
-    words = [binary, "compare", "leader-failover", "--engine", "chronik", *engine(NEW), "--json"]
-    envelope = json.loads(subprocess.run(words, capture_output=True, timeout=900).stdout)
-    assert envelope["status"] == "ok", envelope["error"]
-    own, kafka = envelope["data"]["engines"]
-    assert None not in [*own.values(), *kafka.values()], envelope
-
-
 def newest_producer(binary):
     source = PRODUCERS["Java"]
     java = maven("kafka-clients")(INSTALLED / f"Java-{NEWEST}", NEWEST)(str(source))
@@ -88,7 +80,6 @@ def cases(binary):
         yield f"{NEW} {name}", partial(scenario, binary, NEW, name)
     yield f"{NEW} acks=1", partial(scenario, binary, NEW, "network-partition", "--acks", "1", expected="expected-loss")
     yield f"{NEW} commands", partial(commands, binary)
-    yield f"{NEW} compare", partial(compare, binary)
     for version in (OLDER, OLD, NEWEST):
         yield f"{version} all", partial(scenario, binary, version, "all")
     for name in ("chaos", "late-commit", "unclean-election"):

@@ -249,8 +249,7 @@ def reports():
             run("verdict")
             assert "No space left" in run(f"verdict --report {DISK}/verdict", code=5)
             assert not list(DISK.glob("verdict/*"))
-        for option in ["report", "junit"]:
-            assert "No space left" in run(f"scenario topic-replication --{option} {DISK}/{option}", code=5)
+        assert "No space left" in run(f"scenario topic-replication --report {DISK}/report", code=5)
 
 
 def main():

@@ -35,7 +35,7 @@ pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, BadSelector, ClientEffect, ClientFault, ClusterEvent,
     ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
     DataLocation, DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass,
-    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, LinkMode, NodeAction,
+    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, NodeAction,
     NodePartitionStats, NodeState, NodeView, Panic, Problem, ProcessExit, ProcessFault, ProjectDocument,
     ReachedLimit, Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector,
     ServiceFault, SetupStatus, StartPhase, escape, is_error, last_line, traffic,
@@ -66,6 +66,5 @@ pub use state_dir::panic_log::PanicLog;
 pub use state_dir::project_state::{ProjectState, SeedState};
 pub use state_dir::user_dirs::{UserDirs, ensure_private};
 pub use state_dir::{
-    ClusterDir, ClusterEntry, DirectoryError, find, list, lock_abandoned, register,
-    remove_abandoned,
+    ClusterDir, ClusterEntry, DirectoryError, find, list, lock_abandoned, remove_abandoned,
 };

@@ -79,7 +79,7 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
     ("metrics leader:t/0", "ready", Never),
     ("bench --messages 100", "100", Never),
     ("scenario clean-startup --cluster dev --report history", "PASS", Never),
-    ("verify history/history.jsonl", "pass", Never),
+    ("verdict history/history.jsonl", "pass", Never),
     ("kill leader:t/0", "node-", Never),
     ("up -d", "READY", Never),
     ("restart leader:t/0", "node-", Never),
@@ -119,7 +119,7 @@ const COMMANDS: &[(&str, &str, Refusal)] = &[
 ];
 
 /// These take neither a cluster nor the options of one.
-const WITHOUT_CLUSTER: [&str; 5] = ["init", "compare", "engine show", "node", "completions"];
+const WITHOUT_CLUSTER: [&str; 4] = ["init", "engine show", "node", "completions"];
 
 /// Writes the project file, and returns the shell variables with the options that it does not have.
 fn configure(user: &User, cluster: &[ClusterOption]) -> String {

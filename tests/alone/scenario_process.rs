@@ -45,15 +45,28 @@ fn ctrl_c_during_a_scenario_removes_the_cluster_and_exits_with_code_130() {
 fn ctrl_c_ends_all_runs_that_execute_at_the_same_time_and_starts_no_further_one() {
     let _turn = TURN.blocking_lock();
     let user = User::new();
-    let mut running = user.spawn(&["scenario", "pause-leader", "--runs=3", "--jobs=2", "--json"]);
-    assert!(running.stderr.any(|line| line.unwrap().contains("1/3")));
+    let names = [
+        "pause-leader",
+        "leader-failover",
+        "network-partition",
+        "quorum-loss",
+        "chaos",
+    ];
+    let mut running = user.spawn(&[&["scenario", "--json"], &names[..]].concat());
+    assert!(
+        running
+            .stderr
+            .any(|line| line.unwrap().contains("pause-leader: "))
+    );
 
     running.signal(Signal::SIGINT);
     let rest: String = running.stderr.by_ref().map(Result::unwrap).collect();
-    assert!(
-        rest.contains("INTERRUPTED pause-leader 2/3") && !rest.contains("pause-leader 3/3"),
-        "{rest}"
-    );
+    let cores = std::thread::available_parallelism().unwrap().get();
+    let (started, waiting) = names.split_at(cores.min(4));
+    for name in started {
+        assert!(rest.contains(&format!("INTERRUPTED {name}")), "{rest}");
+    }
+    assert!(!rest.contains(waiting[0]), "{rest}");
     assert_eq!(running.child.wait().unwrap().code(), Some(130));
     assert_eq!(temporary(&user), [""; 0]);
 }
@@ -86,7 +99,6 @@ fn a_command_that_fails_early_removes_its_old_reports_and_no_other_file() {
     let directory = user.path("report");
     std::fs::create_dir(&directory).unwrap();
     let report = format!("--report={}", directory.display());
-    let junit = format!("--junit={}", directory.join("other.xml").display());
     let old = [
         "history.jsonl",
         "junit.xml",
@@ -105,8 +117,8 @@ fn a_command_that_fails_early_removes_its_old_reports_and_no_other_file() {
         old.into_iter().filter(is_left).collect::<Vec<_>>()
     };
     assert_eq!(
-        left_by(&["scenario", "mistyped", &report, &junit]),
-        ["recording.msgpack"]
+        left_by(&["scenario", "mistyped", &report]),
+        ["other.xml", "recording.msgpack"]
     );
     for words in [
         &["verdict", &report, "--cluster=missing"][..],

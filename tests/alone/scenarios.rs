@@ -59,7 +59,7 @@ fn the_startup_and_failover_scenarios_run_without_losing_acked_records() {
     }
     assert!(!user.path("report/history.jsonl").exists());
     let history = user.path("report/leader-failover/run-1/history.jsonl");
-    user.ok(&["verify", history.to_str().unwrap()]);
+    user.ok(&["verdict", history.to_str().unwrap()]);
 }
 
 #[test]

@@ -190,7 +190,7 @@ async fn our_commands_need_no_acl_but_search_and_other_clients_do() {
         );
     }
     user.script(&format!(
-        "eval \"$(chronik-dev env --shell bash)\"; ! {PRODUCE_ANONYMOUSLY}"
+        "eval \"$(chronik-dev env)\"; ! {PRODUCE_ANONYMOUSLY}"
     ));
     let denial = "User:ANONYMOUS was denied Write on topic orders";
     for command in ["logs", "status", "doctor"] {

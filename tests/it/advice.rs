@@ -116,7 +116,7 @@ fn error_hints_suggest_start_for_killed_nodes_and_up_for_a_stopped_cluster() {
 fn the_up_command_explains_how_to_apply_new_options_to_an_already_running_cluster() {
     let user = User::new();
     user.up(&[]);
-    let wish = ["up", "-d", "--set", "num.partitions=7", "--direct"];
+    let wish = ["up", "-d", "--set", "num.partitions=7", "--client-links"];
     let (code, met) = user.json(&wish);
     assert_eq!(code, 0, "{met}");
     let warning = met["warnings"][0].as_str().unwrap();
@@ -212,25 +212,6 @@ fn the_status_command_shows_how_a_node_died_and_how_to_restart_it() {
 }
 
 #[test]
-fn piped_status_watch_prints_the_full_status_once_and_then_one_line_per_change() {
-    let user = User::new();
-    user.up(&[]);
-    let mut watch = user.spawn(&["status", "-w"]);
-    let head = watch.stdout.next().unwrap().unwrap();
-    assert!(head.contains("cluster dev"), "{head}");
-    user.ok(&["stop", "2"]);
-    user.ok(&["down"]);
-    let lines: Vec<String> = watch.stdout.by_ref().map(Result::unwrap).collect();
-    let pictures = lines.iter().filter(|line| line.contains("cluster dev"));
-    assert_eq!(pictures.count(), 0, "{lines:#?}");
-    let exits = lines
-        .iter()
-        .filter(|line| line.contains("node-2: ○ exited"));
-    assert_eq!(exits.count(), 1, "{lines:#?}");
-    assert_eq!(watch.child.wait().unwrap().code(), Some(0));
-}
-
-#[test]
 fn the_produce_command_splits_messages_into_batches_that_fit_max_message_bytes() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
@@ -266,16 +247,6 @@ fn the_produce_command_delivers_the_input_lines_that_precede_an_oversized_line()
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("line 501 has 1500000 bytes"), "{said}");
     assert!(said.contains("500 records acked before it"), "{said}");
-}
-
-#[test]
-fn an_unwritable_junit_path_is_rejected_before_any_scenario_runs() {
-    let user = User::new();
-    let nowhere = user.path("nowhere/x.xml");
-    let words = ["scenario", "all", "--junit", nowhere.to_str().unwrap()];
-    let (code, refused) = user.json(&words);
-    assert_eq!((code, &refused["error"]["code"]), (5, &"SYSTEM".into()));
-    assert_eq!(refused["data"], Value::Null, "nothing ran");
 }
 
 #[test]

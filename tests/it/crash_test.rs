@@ -179,7 +179,7 @@ fn the_crash_test_fails_an_application_that_commits_offsets_before_producing() {
     let junit = std::fs::read_to_string(user.path("tmp/report/junit.xml")).unwrap();
     assert!(junit.contains("<failure"), "{junit}");
     let (code, again) = user.json(&[
-        "verify",
+        "verdict",
         user.path("tmp/report/recording.msgpack").to_str().unwrap(),
     ]);
     assert_eq!(

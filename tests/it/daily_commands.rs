@@ -69,9 +69,7 @@ fn the_produce_command_plays_back_the_json_output_of_the_consume_command() {
     let user = User::new();
     user.up(&["--nodes", "1"]);
     user.script("chronik-dev topic create a; chronik-dev topic create a b --if-not-exists");
-    user.script(
-        r"printf 'k:\377\000\ngone:\n' | chronik-dev produce a -K : -Z -H h=v --timestamp 5",
-    );
+    user.script(r"printf 'k:\377\000\ngone:\n' | chronik-dev produce a -K : -Z -H h=v");
     user.script("chronik-dev consume a -o 0 --format json | chronik-dev produce b --format json");
     let [first, copy] =
         ["a", "b"].map(|topic| user.data(&["consume", topic, "-o", "0"])["messages"].take());
@@ -79,7 +77,7 @@ fn the_produce_command_plays_back_the_json_output_of_the_consume_command() {
     assert_eq!(copy[0]["value_base64"], "/wA=");
     assert_eq!(
         copy[1],
-        json!({ "partition": 0, "offset": 1, "timestamp": 5, "key": "gone", "value": null, "headers": [{ "key": "h", "value": "v" }] })
+        json!({ "partition": 0, "offset": 1, "timestamp": first[1]["timestamp"], "key": "gone", "value": null, "headers": [{ "key": "h", "value": "v" }] })
     );
     user.expect(
         r#"printf '{"value": 1}\nx\n{"value": 3}\n' | chronik-dev produce b --format json"#,

@@ -211,37 +211,12 @@ fn cli_commands_do_not_reach_another_users_cluster_in_a_reused_data_directory() 
     let dir = user.path("chosen").display().to_string();
     user.up(&["--nodes", "1", "--data-dir", &dir]);
     other.ok(&["up", "-d", "--data-dir", &dir]);
-    User::new().ok(&["down", "--data-dir", &dir]);
     other.ok(&["down", "--wipe"]);
     other.up(&["--nodes", "1", "--data-dir", &dir]);
     user.run(&["down", "--wipe"]);
     user.fails(&["status"], 6, "no cluster dev");
     other.ok(&["status", "--exit-code"]);
     other.ok(&["down"]);
-}
-
-#[test]
-fn commands_do_not_affect_a_cluster_outside_the_given_data_dir() {
-    let user = User::new();
-    user.up(&["--nodes", "1"]);
-    for words in ["down --wipe", "topic delete orders", "kill 1"] {
-        let mut command = user.command(&words.split(' ').collect::<Vec<_>>());
-        let said = describe_output(
-            &command
-                .env("CHRONIK_DATA_DIR", user.path("tmp"))
-                .output()
-                .unwrap(),
-        );
-        assert!(said.contains("cluster dev is stored in"), "{said}");
-    }
-    user.ok(&["down", "--all", "--data-dir", "elsewhere"]);
-    user.ok(&["status", "--exit-code"]);
-    user.ok(&[
-        "down",
-        "--wipe",
-        "--data-dir",
-        user.cluster().to_str().unwrap(),
-    ]);
 }
 
 #[test]

@@ -23,7 +23,7 @@ fn start(keys: &str) -> User {
 
 fn variable(user: &User, name: &str) -> String {
     user.script(&format!(
-        "eval \"$(chronik-dev env --shell bash)\"; printf %s \"${name}\""
+        "eval \"$(chronik-dev env)\"; printf %s \"${name}\""
     ))
 }
 

@@ -68,5 +68,5 @@ mod stale_metadata;
 mod stall;
 mod support;
 mod transactions;
-mod verify;
+mod verdict_file;
 mod waiting_clients;

@@ -1,4 +1,4 @@
-//! `/metrics` in both formats, the counters after a killed leader, the `metrics` command and the
+//! `/metrics`, the counters after a killed leader, the `metrics` command and the
 //! exported dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,7 +142,7 @@ async fn everything_is_served(cluster: &Cluster, leader: NodeId) {
 }
 
 async fn the_digest_tells_who_is_silent(cluster: &Cluster, killed: NodeId) {
-    let ran = cluster.try_run("metrics --over 100ms").await;
+    let ran = cluster.try_run("metrics").await;
     let warnings = ran.envelope["warnings"].as_array().unwrap().len();
     assert_eq!(warnings, 1, "{ran}");
     let data = ran.data();
@@ -156,27 +156,22 @@ async fn the_digest_tells_who_is_silent(cluster: &Cluster, killed: NodeId) {
     }
     let led: u64 = nodes.iter().filter_map(|node| node["led"].as_u64()).sum();
     assert!(led >= 1, "{data}");
-    let ran = cluster
-        .try_run(&format!("metrics {killed} --over 10ms"))
-        .await;
+    let ran = cluster.try_run(&format!("metrics {killed}")).await;
     assert_eq!(ran.code, Some(6), "{ran}");
     assert_eq!(ran.error_code(), "NO_ANSWER");
 }
 
 #[tokio::test]
-async fn the_prometheus_and_openmetrics_formats_list_the_same_metrics() {
+async fn the_exported_dashboard_uses_only_metrics_that_the_nodes_serve() {
     let cluster = Cluster::up(Data::Ephemeral).await;
     cluster.create_topic("orders", 1).await;
     let mut served = BTreeSet::new();
     for node in NODES {
         let addr = cluster.metrics(node);
-        let (kind, classic) = scrape(addr, "text/plain").await;
+        // Prometheus asks for OpenMetrics first, and reads the format that the response names.
+        let (kind, text) = scrape(addr, "application/openmetrics-text,*/*;q=0.1").await;
         assert_eq!(kind, "text/plain; version=0.0.4; charset=utf-8");
-        let (kind, open) = scrape(addr, "application/openmetrics-text;version=1.0.0").await;
-        assert!(kind.starts_with("application/openmetrics-text; version=1.0.0"));
-        assert!(open.ends_with("\n# EOF\n") && !classic.contains("# EOF"));
-        assert_eq!(names(&classic), names(&open));
-        served.extend(names(&classic));
+        served.extend(names(&text));
     }
     assert_eq!(unknown(&exported(&cluster).await, &served), [""; 0]);
     let invented = [String::from(

@@ -54,7 +54,7 @@ fn commands_encode_and_decode_records_through_sasl_tls_and_relays() {
         "\0\0\0\0\x01\x02\n"
     );
     user.expect(
-        r#"eval "$(chronik-dev env --shell bash)"; ls -l "$KAFKA_SSL_KEY_LOCATION""#,
+        r#"eval "$(chronik-dev env)"; ls -l "$KAFKA_SSL_KEY_LOCATION""#,
         0,
         "-rw-------",
     );

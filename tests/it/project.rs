@@ -345,11 +345,11 @@ fn only_the_cluster_option_reaches_the_cluster_of_another_project() {
         }
     }
     user.expect(
-        "cd blog; chronik-dev up -d; CHRONIK_CLUSTER=shop chronik-dev env --shell bash",
+        "cd blog; chronik-dev up -d; CHRONIK_CLUSTER=shop chronik-dev env",
         0,
         "CHRONIK_CLUSTER='blog'",
     );
-    user.expect(r#"cd shop; eval "$(chronik-dev env --shell bash)"; cd ../other; unset CHRONIK_CLUSTER; chronik-dev run -- printenv SCHEMA_REGISTRY_URL"#, 1, "");
+    user.expect(r#"cd shop; eval "$(chronik-dev env)"; cd ../other; unset CHRONIK_CLUSTER; chronik-dev run -- printenv SCHEMA_REGISTRY_URL"#, 1, "");
     user.expect(
         "mv shop moved; cp moved/chronik.toml other; cd other; chronik-dev down --wipe || chronik-dev up -d", 5, "no longer exists");
     user.script("cd moved; chronik-dev up -d --cluster shop; chronik-dev status");

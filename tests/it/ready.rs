@@ -135,7 +135,7 @@ fn every_client_command_works_while_the_first_node_is_paused_or_down() {
             "topic list",
             "topic delete TOPIC",
             "bench --messages 100",
-            "metrics --over 10ms",
+            "metrics",
             "status",
         ] {
             user.ok(&command

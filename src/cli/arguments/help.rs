@@ -6,7 +6,8 @@ use clap::{Arg, Command};
 const HEADING: Style = Style::new().bold().underline();
 const NAME: Style = Style::new().bold();
 
-/// Headings with their commands. clap itself has only one heading for all commands.
+/// Headings with their commands. clap itself has only one heading for all commands. The main help leaves out `node`,
+/// `engine` and `repair`: the supervisor runs the first, and an error message names the others when they are needed.
 pub(super) const GROUPS: [(&str, &str); 7] = [
     ("Start here", "up scenario crash-test"),
     ("Clusters", "init down reset env ls"),
@@ -14,13 +15,13 @@ pub(super) const GROUPS: [(&str, &str); 7] = [
     ("Inspect", "status ui logs metrics ports doctor"),
     (
         "Faults",
-        "kill stop start restart pause resume net disk heal repair",
+        "kill stop start restart pause resume net disk heal",
     ),
-    ("Tests", "run verdict verify compare bench"),
-    ("Other", "engine node completions"),
+    ("Tests", "run verdict bench"),
+    ("Other", "completions"),
 ];
 
-const WHICH_TEST: [(&str, &str); 6] = [
+const WHICH_TEST: [(&str, &str); 4] = [
     (
         "crash-test",
         "your service, which it starts, feeds and crashes",
@@ -31,18 +32,13 @@ const WHICH_TEST: [(&str, &str); 6] = [
     ),
     (
         "verdict",
-        "clients that you ran yourself, after `up --client-links`",
+        "clients that you ran after `up --client-links`, or the file of an earlier test",
     ),
     ("scenario", "the brokers, with built-in clients and faults"),
-    ("compare", "several kinds of broker, with the same scenario"),
-    (
-        "verify",
-        "an earlier test again, from the files of its --report",
-    ),
 ];
 
 /// The options in `-h`, for the commands that have too many for a screen.
-pub(super) const COMMON_OPTIONS: [(&str, &str); 8] = [
+pub(super) const COMMON_OPTIONS: [(&str, &str); 7] = [
     (
         "up",
         "detach nodes cluster ephemeral port-base set ui sasl tls",
@@ -51,7 +47,6 @@ pub(super) const COMMON_OPTIONS: [(&str, &str); 8] = [
     ("crash-test", "feed expect only report strict"),
     ("scenario", "list extended runs seed nodes report"),
     ("verdict", "cluster expect strict settle report"),
-    ("compare", "engine"),
     ("produce", "key key-separator header partition count format"),
     (
         "consume",

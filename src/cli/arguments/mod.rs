@@ -18,7 +18,7 @@ use serde_json::json;
 use super::commands::{
     bench, completions, consume, crash_test, disk, doctor, down, engine, env, group, heal, init,
     logs, ls, metrics, net, node, nodes, ports, produce, repair, reset, run, scenario, schema,
-    search, status, supervise, topic, try_schema, ui, up, verdict, verify,
+    search, status, supervise, topic, try_schema, ui, up, verdict,
 };
 use super::output::environment;
 use super::output::outcome::{CommandResult, Outcome};
@@ -91,12 +91,10 @@ pub(super) enum Command {
     Run(run::Args),
     /// Find out what a service loses or repeats when it crashes
     CrashTest(crash_test::Args),
-    /// Check what the clients of a cluster lost, skipped or repeated
+    /// Check what clients lost or repeated, or check a report's file again
     Verdict(verdict::Args),
     /// Test the brokers: inject a fault, then check every record
     Scenario(scenario::Args),
-    /// Run a scenario on several kinds of broker, and compare them
-    Compare(scenario::compare::Args),
     /// Print the file that says how to start another broker, such as Kafka
     Engine(engine::Args),
     /// Check this machine for problems, with a fix for each
@@ -124,8 +122,6 @@ pub(super) enum Command {
     Ui(ui::Args),
     /// Summarize metrics, or export a Prometheus and Grafana setup
     Metrics(metrics::Args),
-    /// Check an earlier test again, from the file that it recorded
-    Verify(verify::Args),
     /// Print a shell completion script
     Completions(completions::Args),
     /// Print the version, as --version does
@@ -213,7 +209,6 @@ pub(super) fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Env(args) => env::run(printer, &args),
         Command::Run(args) => run::run(printer, &args),
         Command::Scenario(args) => scenario::run(printer, &args),
-        Command::Compare(args) => scenario::compare::run(printer, &args),
         Command::Engine(args) => engine::run(&args),
         Command::ExecEngine { spec } => engine::exec(&spec),
         Command::CrashTest(args) => crash_test::run(printer, args),
@@ -229,7 +224,6 @@ pub(super) fn dispatch(printer: &Printer, command: Command) -> CommandResult {
         Command::Search(args) => search::run(printer, &args),
         Command::Ui(args) => ui::run(printer, &args),
         Command::Metrics(args) => metrics::run(printer, &args),
-        Command::Verify(args) => verify::run(printer, &args),
         Command::Completions(args) => completions::run(printer, &args, &Arguments::command()),
         Command::Version => Ok(version()),
         Command::Node(args) => node::run(printer, &args),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_client::bench::{Bench, BenchError, BenchPlan, BenchReport, Progress};
-use chronik_client::producer::{Acks, BatchingMode};
+use chronik_client::producer::Acks;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
@@ -16,8 +16,10 @@ use crate::cli::output::printer::Printer;
 
 /// Maximum of `--in-flight` times `--size`. `bench` needs up to twice this much memory.
 const MAX_IN_FLIGHT_BYTES: u64 = 1 << 30;
+/// With the default of three nodes, each node leads one partition.
+const PARTITIONS: u32 = 3;
 
-#[derive(Debug, clap::Parser)]
+#[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev bench --messages 200000 --in-flight 500",
     after_long_help = "The benchmark writes to a topic of its own. --in-flight limits the unacked records of all its partitions together. \
@@ -35,15 +37,6 @@ pub(crate) struct Args {
     /// Maximum number of unacked records
     #[arg(long, value_name = "N", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..))]
     in_flight: u32,
-    /// Required acknowledgements
-    #[arg(long, value_name = "WHO", default_value = "all", value_parser = acks_parser())]
-    acks: Acks,
-    /// Partitions of the benchmark topic
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    topic_partitions: u32,
-    /// Send each record in its own request
-    #[arg(long)]
-    one_per_request: bool,
     #[command(flatten)]
     target: TargetArgs,
 }
@@ -86,16 +79,6 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     Ok(outcome.with_warnings(warnings))
 }
 
-/// Runs the benchmark with the default options of `bench`. Fails if its topic cannot be set up.
-pub(crate) async fn run_with_defaults(
-    printer: &Printer,
-    target: &Target,
-) -> Result<BenchReport, Failure> {
-    let args: Result<Args, _> = clap::Parser::try_parse_from(["bench"]);
-    let args = args.map_err(|error| Failure::usage(error.to_string()))?;
-    measure(printer, &args, target).await
-}
-
 async fn measure(printer: &Printer, args: &Args, target: &Target) -> Result<BenchReport, Failure> {
     let failed = |error| failure(target, &error);
     let mut bench = Bench::prepare(plan(args, target)).await.map_err(failed)?;
@@ -117,13 +100,7 @@ fn plan(args: &Args, target: &Target) -> BenchPlan {
         messages: args.messages,
         size: args.size as usize,
         in_flight: args.in_flight,
-        acks: args.acks,
-        partitions: args.topic_partitions,
-        batching: if args.one_per_request {
-            BatchingMode::OnePerRequest
-        } else {
-            BatchingMode::Together
-        },
+        partitions: PARTITIONS,
         disk: target.disk.clone(),
     }
 }
@@ -170,9 +147,9 @@ fn data(args: &Args, report: &BenchReport) -> Value {
         "messages_per_s": rounded(report.messages_per_second()),
         "mb_per_s": rounded(report.megabytes_per_second()),
         "latency_ms": latency,
-        "acks": acks(args),
+        "acks": "all",
         "in_flight": args.in_flight,
-        "partitions": args.topic_partitions,
+        "partitions": PARTITIONS,
         "records_per_batch": rounded(report.records_per_batch),
         "largest_gap_ms": millis(report.largest_gap),
         "failed_attempts": report.failed_attempts,
@@ -180,13 +157,6 @@ fn data(args: &Args, report: &BenchReport) -> Value {
         "sync_p50_ms": report.sync_p50.map(millis),
         "load_average": report.load_average,
     })
-}
-
-fn acks(args: &Args) -> &'static str {
-    match args.acks {
-        Acks::All => "all",
-        Acks::One => "1",
-    }
 }
 
 fn rounded(value: f64) -> f64 {
@@ -204,16 +174,14 @@ fn text(args: &Args, report: &BenchReport) -> String {
     let unknown = || String::from("unknown");
     format!(
         "\
-{} records of {} bytes, acks={}, {} in flight, {} partitions
+{} records of {} bytes, acks=all, {} in flight, {PARTITIONS} partitions
   rate     {:.0} records/s, {:.1} MB/s, in {:.2} s{latency}
   batches  {:.1} records each
   gap      {} at most between two acks of a partition
   machine  {} for a 4 KiB write with fdatasync (p50), load average {}",
         report.messages,
         args.size,
-        acks(args),
         args.in_flight,
-        args.topic_partitions,
         report.messages_per_second(),
         report.megabytes_per_second(),
         report.took.as_secs_f64(),

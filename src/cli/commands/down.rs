@@ -1,9 +1,7 @@
 //! `down`: stops one cluster or all, and removes the data with `--wipe`.
 
-use std::path::PathBuf;
-
 use chronik_supervisor::{
-    ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec, register,
+    ClusterHandle, ClusterName, ControlError, ControlErrorCode, find, load_spec,
 };
 use serde_json::json;
 
@@ -20,7 +18,7 @@ use crate::cli::output::printer::{Printer, Verbosity};
     after_long_help = "\
 Exit codes:
   0  stopped
-  5  the cluster is not in --data-dir, or a broker of another engine is still running
+  5  a broker of another engine is still running
   6  no such cluster, or it is not running and --wipe is not given
   8  the cluster directory is locked and its supervisor does not answer
 
@@ -38,9 +36,6 @@ pub(crate) struct Args {
     /// Also delete the cluster with all its data
     #[arg(long)]
     wipe: bool,
-    /// Act only on a cluster that is stored in this directory
-    #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
-    data_dir: Option<PathBuf>,
 }
 
 /// Stops the selected clusters. If one cannot be stopped or wiped, tries the rest and then fails.
@@ -81,23 +76,8 @@ fn kept_data_notes(printer: &Printer, args: &Args, names: &[ClusterName]) -> Vec
 }
 
 fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
-    let data_dir = args.data_dir.as_deref();
-    if let Some(path) = data_dir {
-        let registered = register(&user_dirs(), path);
-        registered
-            .map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
-    }
     if args.all {
-        let mut chosen = clusters()?;
-        for other in chosen.extract_if(.., |entry| {
-            data_dir.is_some_and(|path| !entry.dir.is_at(path))
-        }) {
-            printer.print_progress(format!(
-                "cluster {} is in another directory and is left alone",
-                other.name
-            ));
-        }
-        return Ok(chosen.into_iter().map(|entry| entry.name).collect());
+        return Ok(clusters()?.into_iter().map(|entry| entry.name).collect());
     }
     // `--wipe` deletes data, so it acts only on the cluster that the user named, or on the default one.
     let cluster = if args.wipe {
@@ -105,7 +85,6 @@ fn names(printer: &Printer, args: &Args) -> Result<Vec<ClusterName>, Failure> {
     } else {
         args.cluster.choose(printer)?
     };
-    cluster.check_data_dir(data_dir)?;
     Ok(vec![cluster.name])
 }
 

@@ -1,4 +1,4 @@
-//! `env`: prints the environment variables that clients need, in the syntax of a shell.
+//! `env`: prints the environment variables that clients need, in the syntax of the user's shell.
 
 use chronik_model::ClusterSpec;
 use serde_json::{Value, json};
@@ -12,66 +12,49 @@ use crate::cli::output::printer::{Format, Printer};
 #[command(
     after_help = "Example:\n  eval \"$(chronik-dev env)\"",
     after_long_help = "\
+The output is for fish if $SHELL names fish, and otherwise for sh, bash and zsh.
+
 Exit codes:
   0  ok
   6  no such cluster
 
 Examples:
   eval \"$(chronik-dev env)\"
-  chronik-dev env --shell fish | source
-  chronik-dev env --shell dotenv > .env"
+  chronik-dev env | source"
 )]
 pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
-    /// Output syntax [default: the login shell]
-    #[arg(long, value_enum)]
-    shell: Option<Shell>,
-    /// Print commands that unset the variables
-    #[arg(long)]
-    unset: bool,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy)]
 enum Shell {
-    /// export KEY='value'
-    Bash,
-    /// set -gx KEY 'value'
+    Posix,
     Fish,
-    /// One JSON object
-    Json,
-    /// KEY="value"
-    Dotenv,
 }
 
 /// Prints a shell script that sets the environment variables with which clients connect to the cluster. Fails if the
 /// cluster's saved configuration cannot be loaded.
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
-    let cluster = if args.unset {
-        args.cluster.exported(printer)?
-    } else {
-        args.cluster.choose_for_export(printer)?
-    };
+    let cluster = args.cluster.choose_for_export(printer)?;
     let spec = cluster.spec()?;
     let variables = variables(&spec);
-    let stopped = (!args.unset && cluster.is_stopped()).then(|| {
+    let stopped = cluster.is_stopped().then(|| {
         let up = cluster.command_line("up -d");
         format!(
             "cluster {} is not running, so these addresses may reach another program; {up}",
             cluster.name
         )
     });
-    let shell = args
-        .shell
-        .unwrap_or_else(|| match environment::shell().as_deref() {
-            Some("fish") => Shell::Fish,
-            _ => Shell::Bash,
-        });
-    let is_evaluated = printer.format == Format::Text && matches!(shell, Shell::Bash | Shell::Fish);
+    let shell = match environment::shell().as_deref() {
+        Some("fish") => Shell::Fish,
+        _ => Shell::Posix,
+    };
+    let is_evaluated = printer.format == Format::Text;
     let stale = stale_names(&spec).into_iter().filter(|_| is_evaluated);
     let variables: Vec<Variable> = variables
         .into_iter()
-        .map(|(name, value)| (name, (!args.unset).then_some(value)))
+        .map(|(name, value)| (name, Some(value)))
         .chain(stale.map(|name| (name, None)))
         .collect();
     let data: Value = variables
@@ -86,7 +69,6 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
 /// Returns the names and values of the environment variables that point clients to this cluster, such as
 /// `BOOTSTRAP_SERVERS`. `CHRONIK_CLUSTER` is for chronik-dev's own commands; the rest are for the user's programs.
 pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(String, String)> {
-    let first = spec.ports.nodes[0];
     let bootstrap = spec.bootstrap();
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let mut variables = vec![
@@ -101,7 +83,6 @@ pub(crate) fn variables(spec: &ClusterSpec) -> Vec<(String, String)> {
                 .map(|url| ("CONTAINER_SCHEMA_REGISTRY_URL", url)),
         );
     }
-    variables.extend(first.metrics.map(|port| ("CHRONIK_METRICS_URL", url(port))));
     variables.extend(
         spec.has_search
             .then(|| ("CHRONIK_SEARCH_URL", url(spec.ports.page))),
@@ -142,30 +123,15 @@ type Variable = (String, Option<String>);
 
 fn script(shell: Shell, variables: &[Variable]) -> String {
     let line = |(name, value): &Variable| match (shell, value) {
-        (Shell::Bash, Some(value)) => format!("export {name}='{}'", value.replace('\'', r"'\''")),
-        (Shell::Bash, None) => format!("unset {name}"),
+        (Shell::Posix, Some(value)) => format!("export {name}='{}'", value.replace('\'', r"'\''")),
+        (Shell::Posix, None) => format!("unset {name}"),
         (Shell::Fish, Some(value)) => format!(
             "set -gx {name} '{}'",
             value.replace('\\', r"\\").replace('\'', r"\'")
         ),
         (Shell::Fish, None) => format!("set -e {name}"),
-        (Shell::Dotenv, Some(value))
-            if value.contains(['$', '"', '\\']) && !value.contains('\'') =>
-        {
-            format!("{name}='{value}'")
-        }
-        (Shell::Dotenv, Some(value)) => format!("{name}={}", json!(value)).replace('$', r"\$"),
-        (Shell::Dotenv, None) => format!("{name}="),
-        (Shell::Json, value) => format!("{}:{}", json!(name), json!(value)),
     };
-    let mut lines: Vec<String> = variables.iter().map(line).collect();
-    match shell {
-        Shell::Json => {
-            lines.sort_unstable();
-            format!("{{{}}}", lines.join(","))
-        }
-        _ => lines.join("\n"),
-    }
+    variables.iter().map(line).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]
@@ -176,12 +142,9 @@ mod tests {
     fn each_shell_gets_its_own_export_syntax() {
         let set = |shell| script(shell, &[("A".into(), Some(String::from("b:1")))]);
         let unset = |shell| script(shell, &[("A".into(), None)]);
-        assert_eq!(set(Shell::Bash), "export A='b:1'");
+        assert_eq!(set(Shell::Posix), "export A='b:1'");
         assert_eq!(set(Shell::Fish), "set -gx A 'b:1'");
-        assert_eq!(set(Shell::Dotenv), "A=\"b:1\"");
-        assert_eq!(set(Shell::Json), r#"{"A":"b:1"}"#);
-        assert_eq!(unset(Shell::Bash), "unset A");
+        assert_eq!(unset(Shell::Posix), "unset A");
         assert_eq!(unset(Shell::Fish), "set -e A");
-        assert_eq!(unset(Shell::Json), r#"{"A":null}"#);
     }
 }

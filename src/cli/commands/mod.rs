@@ -33,4 +33,3 @@ pub(super) mod try_schema;
 pub(super) mod ui;
 pub(super) mod up;
 pub(super) mod verdict;
-pub(super) mod verify;

@@ -73,7 +73,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "S", requires = "faults")]
     seed: Option<u64>,
     /// Make failovers as slow as those of another broker
-    #[arg(long, env = "CHRONIK_LIKE", value_name = "BROKER")]
+    #[arg(long, value_name = "BROKER")]
     like: Option<Timing>,
     #[command(flatten)]
     verdict: VerdictArgs,

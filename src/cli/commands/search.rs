@@ -42,9 +42,6 @@ pub(crate) struct Args {
     /// Number of hits to show
     #[arg(long, value_name = "N", default_value_t = 10)]
     size: u32,
-    /// Number of hits to skip
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    from: u32,
     /// Sort by a field, such as amount:desc [default: newest first]
     #[arg(long, value_name = "FIELD[:asc|desc]")]
     sort: Option<String>,
@@ -57,19 +54,17 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     let cluster = args.cluster.choose(printer)?;
     let answer = block_on(ask(args, &cluster))?;
     let found: SearchResponse = serde_json::from_slice(&answer).map_err(|_| foreign_server())?;
-    printer.print_progress(summary(args, &found));
+    printer.print_progress(summary(&found));
     let text = hits::table(&found.hits.hits, &args.topic, printer.stdout);
     let outcome = Outcome::from_raw_json(found.to_json(&args.topic, args.query.as_deref()));
     Ok(outcome.with_text(text).with_warnings(found.warnings()))
 }
 
-fn summary(args: &Args, found: &SearchResponse) -> String {
+fn summary(found: &SearchResponse) -> String {
     let least = if found.is_exact() { "" } else { "at least " };
-    let first = u64::from(args.from) + 1;
     let shown = match found.hits.hits.len() as u64 {
         count if count == 0 || count == found.hits.total.value => String::new(),
-        1 => format!(", showing hit {first}"),
-        count => format!(", showing hits {first} to {}", first + count - 1),
+        count => format!(", showing the first {count}"),
     };
     let extent = if found.is_exact() {
         "all committed records searched"
@@ -127,7 +122,8 @@ fn path(args: &Args) -> String {
 }
 
 fn body(args: &Args) -> Bytes {
-    let mut body = json!({ "from": args.from, "size": args.size, "timeout": format!("{}s", SEARCH_TIMEOUT.as_secs()) });
+    let mut body =
+        json!({ "size": args.size, "timeout": format!("{}s", SEARCH_TIMEOUT.as_secs()) });
     if let Some(query) = args.query.as_ref().filter(|query| !query.trim().is_empty()) {
         body["query"] = json!({ "query_string": { "query": query } });
         body["highlight"] = json!({

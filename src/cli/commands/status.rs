@@ -1,31 +1,26 @@
-//! `status`: shows a running cluster, once or continuously.
+//! `status`: shows a running cluster.
 
 use std::net::Ipv4Addr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use chronik_client::admin::Admin;
 use chronik_client::{BrokerAddress, BrokerProfile, ClientError};
 use chronik_model::ClusterSpec;
 use chronik_model::defaults::LOW_DISK_SPACE;
-use chronik_supervisor::{ClusterEvents, ClusterHandle, ClusterStatus};
+use chronik_supervisor::ClusterStatus;
 use kafka_protocol::messages::MetadataRequest;
-use tokio::time::timeout;
 
 use crate::cli::context::cluster::ClusterNameArgs;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Outcome};
 use crate::cli::output::printer::Printer;
-use crate::cli::output::render::clock::timestamp;
-use crate::cli::output::render::progress::describe;
 use crate::cli::output::render::{self, tables};
 
-/// With `--watch`, the status is refreshed at each event, and at least this often.
-const REFRESH: Duration = Duration::from_secs(1);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example:\n  chronik-dev status -w",
+    after_help = "Example:\n  chronik-dev status",
     after_long_help = "\
 Exit codes:
   0  the cluster answered; with --exit-code: all nodes are ready, and chronik.toml is applied
@@ -40,9 +35,6 @@ Example:
 pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
-    /// Show changes until Ctrl-C
-    #[arg(short, long, conflicts_with = "json")]
-    watch: bool,
     /// Exit with an error unless all nodes are ready and chronik.toml is applied
     #[arg(long)]
     exit_code: bool,
@@ -53,9 +45,6 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     block_on(async {
         let cluster = args.cluster.choose(printer)?;
         let handle = cluster.connect().await?;
-        if args.watch {
-            return watch(printer, &handle).await;
-        }
         let status = handle.status().await?;
         let mut outcome = Outcome::new(render::to_json(&status));
         let full = handle.dir().check_space(LOW_DISK_SPACE).err();
@@ -117,46 +106,4 @@ async fn request_metadata(broker: &BrokerAddress, within: Duration) -> Result<()
         .call(request)
         .await
         .map(drop)
-}
-
-async fn watch(printer: &Printer, handle: &ClusterHandle) -> CommandResult {
-    let mut events = handle.subscribe().await?;
-    let interrupt = tokio::signal::ctrl_c();
-    tokio::pin!(interrupt);
-    loop {
-        show(printer, &handle.status().await?)?;
-        tokio::select! {
-            changed = changed(printer, &mut events) => if changed?.is_none() {
-                return Ok(Outcome::already_printed());
-            },
-            _ = &mut interrupt => return Ok(Outcome::already_printed()),
-        }
-    }
-}
-
-/// Prints the status. On a terminal, it replaces the previous one.
-fn show(printer: &Printer, status: &ClusterStatus) -> Result<(), Failure> {
-    let text = tables::status(status, printer.stdout, printer.verbosity);
-    if printer.stdout.can_redraw() {
-        // Moves the cursor home and clears the screen.
-        return printer.line(format!("\u{1b}[H\u{1b}[2J{text}"));
-    }
-    printer.line(text)
-}
-
-/// On a terminal, waits until the status must be shown again. Otherwise, prints one line for each
-/// event. Returns `None` when there are no more events.
-async fn changed(printer: &Printer, events: &mut ClusterEvents) -> Result<Option<()>, Failure> {
-    if printer.stdout.can_redraw() {
-        return Ok(match timeout(REFRESH, events.next()).await {
-            Ok(event) => event.map(drop),
-            Err(_elapsed) => Some(()),
-        });
-    }
-    while let Some(event) = events.next().await {
-        if let Some(text) = describe(&event, printer.stdout) {
-            printer.line(format!("{} {text}", timestamp(SystemTime::now())))?;
-        }
-    }
-    Ok(None)
 }

@@ -1,7 +1,6 @@
 //! The options of `up` that decide how clients reach the cluster, and what they experience there.
 
 use chronik_model::{Capability, Engine, defaults};
-use clap::builder::FalseyValueParser;
 
 use super::container_options::ContainerArgs;
 use crate::cli::output::printer::Printer;
@@ -11,15 +10,10 @@ pub(crate) struct ClientArgs {
     /// Put relays (TCP proxies) between the clients and the nodes
     ///
     /// The relays record the clients' traffic for `verdict`, and let `net` inject faults for clients.
-    #[arg(long, env = "CHRONIK_CLIENT_LINKS", value_parser = FalseyValueParser::new(), help_heading = "Clients")]
+    #[arg(long, help_heading = "Clients")]
     pub client_links: bool,
     /// Make failovers as slow as those of another broker
-    #[arg(
-        long,
-        env = "CHRONIK_LIKE",
-        value_name = "BROKER",
-        help_heading = "Clients"
-    )]
+    #[arg(long, value_name = "BROKER", help_heading = "Clients")]
     pub like: Option<Timing>,
     #[command(flatten)]
     pub containers: ContainerArgs,

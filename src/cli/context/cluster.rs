@@ -1,7 +1,5 @@
 //! The `--cluster` option, and the exit codes of supervisor errors.
 
-use std::path::Path;
-
 use chronik_client::BrokerProfile;
 use chronik_model::{Capability, ClusterSpec, NodeId};
 use chronik_project::{file_of, refuse_other_project};
@@ -100,12 +98,6 @@ impl ClusterNameArgs {
         })
     }
 
-    /// The cluster whose variables `env --unset` removes, in any directory.
-    pub(crate) fn exported(&self, printer: &Printer) -> Result<Cluster, Failure> {
-        let name = self.cluster.clone().or_else(exported_name);
-        name.map_or_else(|| self.choose(printer), |name| Ok(Cluster { name }))
-    }
-
     /// Whether `--cluster` or its variable is set.
     pub(crate) fn is_given(&self) -> bool {
         self.cluster.is_some() || environment::variable(CLUSTER_VARIABLE).is_some()
@@ -175,41 +167,14 @@ impl Cluster {
             .hint("otherwise change `name` in chronik.toml"))
     }
 
-    /// Connects to the cluster's supervisor process. Fails if the cluster is not running, or if `CHRONIK_DATA_DIR`
-    /// names a directory other than the cluster's.
+    /// Connects to the cluster's supervisor process. Fails if the cluster is not running.
     pub(crate) async fn connect(&self) -> Result<ClusterHandle, Failure> {
-        self.check_data_dir(environment::cluster_dir().as_deref())?;
         Ok(ClusterHandle::connect(&user_dirs(), &self.name).await?)
     }
 
-    /// Loads the cluster's saved configuration. Fails if the cluster does not exist, its configuration is unreadable,
-    /// or `CHRONIK_DATA_DIR` names a directory other than the cluster's.
+    /// Loads the cluster's saved configuration. Fails if the cluster does not exist, or its configuration is unreadable.
     pub(crate) fn spec(&self) -> Result<ClusterSpec, Failure> {
-        self.check_data_dir(environment::cluster_dir().as_deref())?;
         Ok(load_spec(&user_dirs(), &self.name)?)
-    }
-
-    /// Checks that the cluster is stored in `data_dir`, the directory that the user specified, and fails if it is
-    /// stored elsewhere. Passes if `data_dir` is `None`. A temporary cluster also passes, because the user does not
-    /// choose its directory.
-    pub(crate) fn check_data_dir(&self, data_dir: Option<&Path>) -> Result<(), Failure> {
-        let Some((named, dir)) =
-            data_dir.and_then(|named| Some((named, find(&user_dirs(), &self.name)?)))
-        else {
-            return Ok(());
-        };
-        if dir.is_at(named) || matches!(dir.load_spec(), Ok(Some(spec)) if spec.ephemeral) {
-            return Ok(());
-        }
-        let name = &self.name;
-        let stored = dir.path().display();
-        let named = named.display();
-        let message = format!("cluster {name} is stored in {stored}, not in {named}");
-        Err(
-            Failure::new(Exit::Precondition, "PRECONDITION", message).hint(
-                "name another cluster with --cluster, or leave out --data-dir and CHRONIK_DATA_DIR",
-            ),
-        )
     }
 
     /// Whether no supervisor runs the cluster.

@@ -61,27 +61,17 @@ impl EngineArgs {
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(crate) struct EnginePaths {
     /// Where the engine is installed. For kafka, this is the folder or archive of a release, or a folder of jars [default: $KAFKA_HOME]
-    #[arg(
-        long,
-        env = "CHRONIK_ENGINE_HOME",
-        value_name = "DIR",
-        help_heading = "Engine"
-    )]
+    #[arg(long, value_name = "DIR", help_heading = "Engine")]
     pub engine_home: Option<PathBuf>,
     /// The program that starts the engine. For kafka, this is java [default: found in PATH]
-    #[arg(
-        long,
-        env = "CHRONIK_ENGINE_BIN",
-        value_name = "FILE",
-        help_heading = "Engine"
-    )]
+    #[arg(long, value_name = "FILE", help_heading = "Engine")]
     pub engine_bin: Option<PathBuf>,
 }
 
 impl EnginePaths {
     /// Loads the definition of the broker implementation `name`, and locates its installation directory and executable.
     /// Fails if the definition file is invalid, or the directory or executable is missing.
-    pub(crate) fn load_engine(&self, name: &str) -> Result<Engine, Failure> {
+    fn load_engine(&self, name: &str) -> Result<Engine, Failure> {
         if name == Engine::OWN_NAME {
             return Ok(Engine::Own);
         }

@@ -100,7 +100,7 @@ pub(crate) fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
         )],
         Problem::TooManyFaults | Problem::BrokenLink => vec![format!("{} ends all faults", command("heal"))],
         Problem::NoClientLinks => vec![client_links_hint(cluster)],
-        Problem::NoRelays => vec!["restart the cluster without --direct".into()],
+        Problem::NoRelays => vec![format!("only a cluster of at most {} nodes has relays", chronik_model::defaults::MAX_RELAYED_NODES)],
     }
 }
 

@@ -99,11 +99,6 @@ pub(crate) fn run_clusters_variable(cluster: &str) -> (String, String) {
     (RUN_CLUSTERS.to_owned(), outer.unwrap_or_default() + cluster)
 }
 
-/// `CHRONIK_DATA_DIR`, for the commands that have no `--data-dir`. `None` if it is not set.
-pub(crate) fn cluster_dir() -> Option<PathBuf> {
-    variable("CHRONIK_DATA_DIR").map(PathBuf::from)
-}
-
 /// The per-user runtime directory `XDG_RUNTIME_DIR`. `None` if it is unset, relative or not a directory.
 pub(crate) fn runtime_dir() -> Option<PathBuf> {
     absolute("XDG_RUNTIME_DIR").filter(|path| path.is_dir())

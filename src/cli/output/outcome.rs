@@ -86,7 +86,7 @@ pub(crate) struct Outcome {
     /// Usually [`Exit::Ok`]. Some commands, such as `status --exit-code`, report a state by the
     /// exit code.
     pub exit: Exit,
-    /// Set if `verify` or `scenario` completed, but its check did not pass. The JSON output has it
+    /// Set if `verdict` or `scenario` completed, but its check did not pass. The JSON output has it
     /// in the field `error`; `text` also contains the reason.
     pub error: Option<Box<Failure>>,
     /// Whether the command has already printed all its output.

@@ -1,7 +1,7 @@
 //! Measures how fast a cluster acks a fixed number of records.
 //!
 //! The load is a closed loop: a fixed number of records is unacked at any time. Each acked record
-//! is replaced by a new one for the same partition. With [`BatchingMode::Together`], records that
+//! is replaced by a new one for the same partition. Records that
 //! are queued for the same partition are sent as one batch. The benchmark creates its own topic.
 //! The first record for each partition is not measured, because it includes the time to connect.
 
@@ -17,8 +17,7 @@ use tokio::task::JoinSet;
 use crate::admin::NewTopic;
 use crate::bootstrap::{self, BootstrapError};
 use crate::producer::{
-    Acked, Acks, BatchingMode, Idempotence, NewRecord, OpenError, Producer, ProducerEvent,
-    ProducerSettings, PushError, RecordRange,
+    Acked, NewRecord, OpenError, Producer, ProducerEvent, ProducerSettings, PushError, RecordRange,
 };
 use crate::{BrokerAddress, CallError};
 
@@ -37,9 +36,7 @@ pub struct BenchPlan {
     pub size: usize,
     /// Maximum number of unacked records, over all partitions.
     pub in_flight: u32,
-    pub acks: Acks,
     pub partitions: u32,
-    pub batching: BatchingMode,
     /// The duration of a disk sync is measured in this directory. It is on the nodes' disk if that
     /// is known.
     pub disk: PathBuf,
@@ -117,14 +114,8 @@ impl Bench {
         create(&plan, &topic).await?;
         bootstrap::wait_for_topic(&plan.bootstrap, &topic).await;
         let mut settings = ProducerSettings::new(plan.bootstrap.clone(), topic.clone());
-        settings.acks = plan.acks;
-        settings.batching = plan.batching;
         settings.attempt_timeout = Duration::from_secs(5);
         settings.max_unacked = usize::MAX;
-        if plan.acks == Acks::One {
-            // Kafka supports idempotence only with acks=all.
-            settings.idempotence = Idempotence::Off;
-        }
         let producer = match Producer::open(settings, ADMIN_TIMEOUT).await {
             Ok(producer) => producer,
             Err(error) => {

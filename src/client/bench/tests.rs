@@ -7,28 +7,21 @@ use crate::BrokerAddress;
 use crate::fake::FakeCluster;
 use crate::producer::ScheduledRecords;
 
-fn plan(
-    in_flight: u32,
-    batching: BatchingMode,
-    bootstrap: &[BrokerAddress],
-    disk: &Path,
-) -> BenchPlan {
+fn plan(in_flight: u32, bootstrap: &[BrokerAddress], disk: &Path) -> BenchPlan {
     BenchPlan {
         bootstrap: bootstrap.to_vec(),
         messages: 1000,
         size: 100,
         in_flight,
-        acks: Acks::All,
         partitions: 3,
-        batching,
         disk: disk.to_owned(),
     }
 }
 
-async fn run(in_flight: u32, batching: BatchingMode) -> (FakeCluster, BenchReport) {
+async fn run(in_flight: u32) -> (FakeCluster, BenchReport) {
     let cluster = FakeCluster::start(3);
     let dir = tempfile::tempdir().unwrap();
-    let plan = plan(in_flight, batching, &cluster.addrs(), dir.path());
+    let plan = plan(in_flight, &cluster.addrs(), dir.path());
     let mut bench = Bench::prepare(plan).await.unwrap();
     assert_eq!(cluster.topics().len(), 1);
     let report = bench.run(Box::new(drop)).await.unwrap();
@@ -39,7 +32,7 @@ async fn run(in_flight: u32, batching: BatchingMode) -> (FakeCluster, BenchRepor
 
 #[tokio::test]
 async fn the_benchmark_sends_records_in_batches_and_reports_all_of_them_as_acked() {
-    let (_, report) = run(90, BatchingMode::Together).await;
+    let (_, report) = run(90).await;
     assert_eq!((report.messages, report.bytes), (1000, 100_000));
     assert_eq!((report.failed_attempts, report.given_up), (0, 0));
     assert!(report.records_per_batch > 20.0, "{report:?}");
@@ -50,7 +43,7 @@ async fn the_benchmark_sends_records_in_batches_and_reports_all_of_them_as_acked
 
 #[test]
 fn latency_percentiles_weight_each_batch_by_its_record_count() {
-    let mut run = BenchRun::start(&plan(1, BatchingMode::Together, &[], Path::new("")));
+    let mut run = BenchRun::start(&plan(1, &[], Path::new("")));
     for (records, millis) in [(90, 20), (9, 300), (1, 5000)] {
         let range = RecordRange {
             partition: 0,
@@ -75,7 +68,7 @@ fn latency_percentiles_weight_each_batch_by_its_record_count() {
 
 #[tokio::test]
 async fn the_benchmark_sends_one_record_per_batch_if_only_one_may_be_in_flight() {
-    let (cluster, report) = run(1, BatchingMode::Together).await;
+    let (cluster, report) = run(1).await;
     assert_eq!(report.messages, 1000);
     assert!(
         cluster
@@ -84,16 +77,4 @@ async fn the_benchmark_sends_one_record_per_batch_if_only_one_may_be_in_flight()
             .all(|records| *records == 1)
     );
     assert!((report.records_per_batch - 1.0).abs() < f64::EPSILON);
-}
-
-#[tokio::test]
-async fn the_benchmark_sends_single_record_batches_if_set_to_one_record_per_request() {
-    let (cluster, report) = run(90, BatchingMode::OnePerRequest).await;
-    assert_eq!(report.messages, 1000);
-    assert!(
-        cluster
-            .batch_record_counts()
-            .iter()
-            .all(|records| *records == 1)
-    );
 }

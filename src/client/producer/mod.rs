@@ -35,7 +35,7 @@ pub use event::{Acked, AttemptError, Failed, ProducerEvent, RecordRange, Schedul
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use partition_queue::{Leader, PartitionQueue};
-pub use settings::{Acks, BatchingMode, Idempotence, ProducerSettings};
+pub use settings::{Acks, Idempotence, ProducerSettings};
 pub use work::produce_request;
 use work::{BatchRef, PendingWork, WorkOutcome};
 
@@ -175,9 +175,6 @@ impl Producer {
         let number = queue
             .push(record, due_at, self.settings.max_batch)
             .ok_or(PushError::Full)?;
-        if self.settings.batching == BatchingMode::OnePerRequest {
-            queue.seal();
-        }
         self.unacked += size;
         Ok(number)
     }
@@ -259,7 +256,7 @@ impl Producer {
         if !connection.has_room() {
             return false;
         }
-        let (batch_refs, batches) = load(&mut self.queues, broker, self.settings.batching);
+        let (batch_refs, batches) = load(&mut self.queues, broker);
         if batch_refs.is_empty() {
             return false;
         }
@@ -371,11 +368,7 @@ impl Producer {
 }
 
 /// Takes the batches for the next request to a broker.
-fn load(
-    queues: &mut [PartitionQueue],
-    broker: NodeId,
-    batching: BatchingMode,
-) -> (Vec<BatchRef>, Vec<(u32, Bytes)>) {
+fn load(queues: &mut [PartitionQueue], broker: NodeId) -> (Vec<BatchRef>, Vec<(u32, Bytes)>) {
     let mut batch_refs = Vec::new();
     let mut batches = Vec::new();
     for (partition, queue) in (0..).zip(queues) {
@@ -390,9 +383,6 @@ fn load(
             first: batch.first,
         });
         batches.push((partition, batch.bytes.clone()));
-        if batching == BatchingMode::OnePerRequest {
-            break;
-        }
     }
     (batch_refs, batches)
 }

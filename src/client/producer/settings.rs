@@ -21,15 +21,6 @@ pub enum Idempotence {
     Off,
 }
 
-/// Which records share a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BatchingMode {
-    /// All queued records for one broker; those of one partition form one batch.
-    Together,
-    /// Each record is sent as a batch in its own request.
-    OnePerRequest,
-}
-
 #[derive(Debug, Clone)]
 pub struct ProducerSettings {
     /// At least one address.
@@ -38,7 +29,6 @@ pub struct ProducerSettings {
     pub topic: String,
     pub acks: Acks,
     pub idempotence: Idempotence,
-    pub batching: BatchingMode,
     /// Timeout for the response to one attempt. After a timeout the connection is closed.
     pub attempt_timeout: Duration,
     /// A batch older than this is not retried after a failure; zero sends each batch once.
@@ -60,7 +50,6 @@ impl ProducerSettings {
             topic: topic.into(),
             acks: Acks::All,
             idempotence: Idempotence::On,
-            batching: BatchingMode::Together,
             attempt_timeout: Duration::from_secs(2),
             give_up_after: Duration::from_mins(1),
             retry_pause: Duration::from_millis(5),

@@ -112,18 +112,6 @@ async fn queued_records_form_one_batch_per_partition() {
 }
 
 #[tokio::test]
-async fn the_producer_can_be_configured_to_send_each_record_in_its_own_batch() {
-    let cluster = FakeCluster::start(1);
-    cluster.create_topic("t", 2);
-    let mut producer = open(&cluster, |s| s.batching = BatchingMode::OnePerRequest).await;
-    push(&mut producer, 0, 12);
-    push(&mut producer, 1, 3);
-    let outcome = drain(&mut producer).await;
-    assert_eq!(outcome.offsets(0), dense(12));
-    assert_eq!(cluster.batch_record_counts(), [1; 15]);
-}
-
-#[tokio::test]
 async fn the_producer_delivers_a_100_kb_record() {
     let cluster = FakeCluster::start(1);
     cluster.create_topic("t", 1);

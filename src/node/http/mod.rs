@@ -9,12 +9,11 @@ use std::time::Instant;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use chronik_model::setup::SetupMarkerRequest;
 use chronik_ports::http::read_body;
-use metrics::Format;
 use tokio::sync::watch;
 
 use super::broker::BrokerStats;
@@ -87,14 +86,10 @@ async fn status(State(sources): State<StatusSources>) -> Response {
     Json(sources.status()).into_response()
 }
 
-async fn metrics(State(sources): State<StatusSources>, headers: HeaderMap) -> Response {
-    let format = Format::from_accept_header(&headers);
-    let varies = (header::VARY, "accept");
-    match metrics::render(&sources, format) {
-        Ok(text) => {
-            let content_type = (header::CONTENT_TYPE, format.content_type());
-            ([content_type, varies], text).into_response()
-        }
+async fn metrics(State(sources): State<StatusSources>) -> Response {
+    let content_type = "text/plain; version=0.0.4; charset=utf-8";
+    match metrics::render(&sources) {
+        Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
     }
 }

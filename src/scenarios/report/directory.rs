@@ -48,7 +48,7 @@ pub fn write(dir: &Path, report: &Report) -> io::Result<()> {
     }
 }
 
-/// `None` for a pass that other runs may follow: its history would pass `verify`, whatever became of them.
+/// `None` for a pass that other runs may follow: its history would pass `verdict FILE`, whatever became of them.
 fn only_run(report: &Report) -> Option<&RunReport> {
     let mut runs = report.scenarios.iter().flat_map(|one| &one.runs);
     runs.next().filter(|run| {

@@ -10,7 +10,7 @@ use super::model::{Report, RunReport};
 use crate::checker::{InvariantReport, InvariantResult, Violation};
 use crate::metrics::Metric;
 
-pub fn junit(report: &Report) -> String {
+pub(super) fn junit(report: &Report) -> String {
     let mut suites = Vec::new();
     for scenario in &report.scenarios {
         for (number, run) in (1..).zip(&scenario.runs) {

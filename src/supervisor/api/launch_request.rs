@@ -23,16 +23,6 @@ pub enum DataLocation {
     Ephemeral,
 }
 
-/// Whether Raft connections between nodes go through relays.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LinkMode {
-    /// Through relays, which can inject faults.
-    Relayed,
-    /// Directly, without relays.
-    Direct,
-}
-
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LaunchRequest {
     pub cluster: ClusterName,
@@ -47,7 +37,6 @@ pub struct LaunchRequest {
     pub kafka_ports: Vec<u16>,
     /// Whether the nodes of a new cluster have a search port.
     pub search: SearchPortUse,
-    pub links: LinkMode,
     /// Whether clients connect through relays.
     pub client_links: bool,
     /// See [`ClientListener::can_be_bypassed`]. Only for an ephemeral cluster.
@@ -110,7 +99,6 @@ impl LaunchRequest {
             ports: PlanPolicy::Default,
             kafka_ports: Vec::new(),
             search: SearchPortUse::On,
-            links: LinkMode::Relayed,
             settings: Settings::default(),
             features: Features::default(),
             project: None,

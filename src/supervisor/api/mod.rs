@@ -24,7 +24,7 @@ pub use fault::{
     HealScope, InjectedFault, LinkFault, ProcessFault, RequestFilter, ServiceFault,
 };
 pub(crate) use fault::{FaultError, LinkEffect};
-pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest, LinkMode};
+pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest};
 pub use log_tail::{escape, is_error, last_line};
 pub use project::{ProjectDocument, SetupStatus};
 pub use panic::Panic;

@@ -7,7 +7,7 @@ use chronik_ports::PlanPolicy;
 use super::error::StartError;
 use super::notices::loss_of_one;
 use super::prepare::{acquire, checked_spec, conflict, moved, next_ports, nodes, stored};
-use crate::api::{DataLocation, LaunchRequest, LinkMode};
+use crate::api::{DataLocation, LaunchRequest};
 use crate::state_dir::user_dirs::UserDirs;
 use crate::state_dir::{ClusterDir, entry_at};
 
@@ -19,7 +19,8 @@ pub struct DryRun {
     pub directory: Option<ClusterDir>,
     /// Whether the cluster is stored already.
     pub stored: bool,
-    pub links: LinkMode,
+    /// Whether Raft connections would run without relays.
+    pub is_direct: bool,
     /// Messages for the user.
     pub notices: Vec<String>,
 }
@@ -63,11 +64,7 @@ pub fn dry_run(user_dirs: &UserDirs, request: &LaunchRequest) -> Result<DryRun, 
         .or(stored.as_ref().map(|spec| &spec.engine));
     notices.extend(request.settings.notes(engine.unwrap_or(&Engine::Own)));
     Ok(DryRun {
-        links: if many || engine.and_then(Engine::why_no_relays).is_some() {
-            LinkMode::Direct
-        } else {
-            request.links
-        },
+        is_direct: many || engine.and_then(Engine::why_no_relays).is_some(),
         ports,
         directory,
         stored: stored.is_some(),

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use super::error::{PortConflict, StartError};
 use super::notices::{loss_of_one, open_ports};
 use super::{client_ports, security};
-use crate::api::{ClusterName, DataLocation, LaunchRequest, LinkMode};
+use crate::api::{ClusterName, DataLocation, LaunchRequest};
 use crate::state_dir::user_dirs::UserDirs;
 use crate::state_dir::{
     ClaimResult, ClaimedDir, ClusterDir, DirectoryError, claim, find, list, read_identity,
@@ -239,15 +239,14 @@ async fn prepare_spec(
     }
     notices.extend(request.settings.notes(&spec.engine));
     let many = spec.node_count() > MAX_RELAYED_NODES;
-    if many && request.links == LinkMode::Relayed {
+    if many {
         notices.push(format!(
             "a cluster of {} nodes runs without relays (the limit is {MAX_RELAYED_NODES}), \
              so `net` cannot inject faults",
             spec.node_count()
         ));
     }
-    spec.direct =
-        many || request.links == LinkMode::Direct || spec.engine.why_no_relays().is_some();
+    spec.direct = many || spec.engine.why_no_relays().is_some();
     let options = request
         .features
         .security

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::claim::{ClaimResult, ClaimedDir, claim_existing};
 use super::user_dirs::UserDirs;
-use super::{ClusterDir, DirectoryError, create_private, io_error, link, read_identity};
+use super::{ClusterDir, DirectoryError, io_error, link, read_identity};
 use crate::api::ClusterName;
 
 #[derive(Debug)]
@@ -17,26 +17,6 @@ pub struct ClusterEntry {
 /// The directory of a cluster; `None` if there is no cluster of this name.
 pub fn find(user_dirs: &UserDirs, name: &ClusterName) -> Option<ClusterDir> {
     entry_at(&user_dirs.clusters_dir().join(name.as_str()))
-}
-
-/// Adds a symlink to `path` to the user's directory of clusters, so that commands can find the cluster in `path` by its
-/// name. Does nothing if that name is already registered or `path` holds no cluster. Fails if the symlink cannot be
-/// created.
-pub fn register(user_dirs: &UserDirs, path: &Path) -> Result<(), DirectoryError> {
-    let name = read_identity(path).and_then(|found| found.name.parse::<ClusterName>().ok());
-    let Some(name) = name.filter(|name| find(user_dirs, name).is_none()) else {
-        return Ok(());
-    };
-    let clusters = user_dirs.clusters_dir();
-    create_private(&clusters).map_err(io_error("create", &clusters))?;
-    let entry = clusters.join(name.as_str());
-    if entry.is_symlink() {
-        link::remove(&entry)?;
-    }
-    link::create(
-        &entry,
-        &path.canonicalize().map_err(io_error("find", path))?,
-    )
 }
 
 /// All clusters of this user, running or stopped, sorted by name. Fails if their directory cannot be read.

@@ -33,7 +33,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 pub(crate) use catalog::entry_at;
-pub use catalog::{ClusterEntry, find, list, lock_abandoned, register, remove_abandoned};
+pub use catalog::{ClusterEntry, find, list, lock_abandoned, remove_abandoned};
 use chronik_model::{Capability, ClusterSpec, NodeId, SealError, SyncMode, seal, unseal};
 use chronik_platform::{DiskSpace, disk_space};
 pub(crate) use claim::{ClaimResult, ClaimedDir, claim, claim_existing};
@@ -112,11 +112,6 @@ pub struct ClusterDir {
 impl ClusterDir {
     pub fn path(&self) -> &Path {
         &self.path
-    }
-
-    /// Whether `path` leads to this directory.
-    pub fn is_at(&self, path: &Path) -> bool {
-        path.canonicalize().is_ok_and(|path| path == self.path)
     }
 
     /// The path of `cluster.json`, which stores the cluster's configuration.

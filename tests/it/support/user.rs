@@ -78,6 +78,7 @@ impl User {
             .env("XDG_DATA_HOME", self.path("data"))
             .env("XDG_RUNTIME_DIR", self.path("run"))
             .env("TMPDIR", self.path("tmp"))
+            .env("SHELL", "/bin/sh")
             .env_remove("CLICOLOR_FORCE")
             .env_remove("KAFKA_HOME")
             .stdin(Stdio::null());
@@ -255,13 +256,18 @@ pub(crate) fn describe_output(output: &Output) -> String {
     )
 }
 
-/// The commands that a long help lists, under "Commands" or under the headings of the top level.
+/// The commands that a long help lists, under "Commands" or under the headings of the top level. The top level also
+/// gets the commands that it leaves out, but that a user may have to type.
 pub(crate) fn subcommands(help: &str) -> impl Iterator<Item = &str> {
+    let unlisted = help
+        .contains("Start here:")
+        .then_some(["repair", "engine", "node"]);
     help.lines()
         .skip_while(|line| !["Commands:", "Start here:"].contains(line))
         .take_while(|line| !["Options:", "Which command judges what:"].contains(line))
         .filter_map(|line| line.strip_prefix("  ")?.split(' ').next())
         .filter(|name| !["", "help"].contains(name))
+        .chain(unlisted.into_iter().flatten())
 }
 
 /// Returns a new port base at each call, below the ephemeral port range. The ports of the cluster and of its first three

@@ -46,7 +46,7 @@ fn the_long_help_of_every_command_includes_an_example_and_the_exit_codes() {
 }
 
 #[test]
-fn every_visible_command_is_in_exactly_one_group() {
+fn every_command_for_users_is_in_exactly_one_group() {
     let root = Arguments::command();
     let mut visible: Vec<&str> = root
         .get_subcommands()
@@ -56,6 +56,7 @@ fn every_visible_command_is_in_exactly_one_group() {
     let mut grouped: Vec<&str> = help::GROUPS
         .iter()
         .flat_map(|(_, names)| names.split(' '))
+        .chain(["engine", "node", "repair"])
         .collect();
     visible.sort_unstable();
     grouped.sort_unstable();

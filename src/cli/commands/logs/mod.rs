@@ -4,9 +4,9 @@ mod file;
 mod line;
 
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use chronik_model::{NodeId, parse_duration};
+use chronik_model::NodeId;
 use chronik_supervisor::{Selector, find, is_error, older_log};
 pub(crate) use file::LogFile;
 pub(crate) use line::Line;
@@ -17,7 +17,6 @@ use crate::cli::context::cluster::{ClusterNameArgs, user_dirs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
 use crate::cli::output::printer::{Format, Printer};
-use crate::cli::output::render::clock::timestamp;
 
 /// Interval at which the log files are checked for new lines. They are polled, because not all
 /// systems have file notifications.
@@ -35,7 +34,7 @@ Exit codes:
   6  no such cluster, or SEL names a role and the cluster is not running
 
 Example:
-  chronik-dev logs all --errors --since 30s"
+  chronik-dev logs all --errors"
 )]
 pub(crate) struct Args {
     /// Nodes to show [default: all]
@@ -44,9 +43,6 @@ pub(crate) struct Args {
     /// Follow new lines
     #[arg(short, long, conflicts_with = "json")]
     follow: bool,
-    /// Only lines newer than this
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    since: Option<Duration>,
     /// Only the last N lines
     #[arg(short = 'n', long, value_name = "N")]
     tail: Option<usize>,
@@ -76,8 +72,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         let mut files = open(&|node| older_log(&dir.node_log(node)));
         files.extend(open(&|node| dir.node_log(node)));
         let mut lines = read_new_lines(&mut files);
-        let earliest = args.since.map(|since| timestamp(SystemTime::now() - since));
-        lines.retain(|line| args.selects(line, earliest.as_deref()));
+        lines.retain(|line| args.selects(line));
         if let Some(count) = args.tail {
             lines.drain(..lines.len().saturating_sub(count));
         }
@@ -117,7 +112,7 @@ async fn follow(printer: &Printer, args: &Args, files: &mut [LogFile]) -> Result
             _ = &mut interrupt => return Ok(()),
         }
         let mut lines = read_new_lines(files.iter_mut());
-        lines.retain(|line| args.selects(line, None));
+        lines.retain(|line| args.selects(line));
         print(printer, &lines)?;
     }
 }
@@ -129,13 +124,12 @@ fn print(printer: &Printer, lines: &[Line]) -> Result<(), Failure> {
 }
 
 impl Args {
-    /// Whether a line passes all filters. Timestamps have the same format, so they compare as text.
-    fn selects(&self, line: &Line, earliest: Option<&str>) -> bool {
-        let late_enough = earliest.is_none_or(|earliest| line.time() >= earliest);
+    /// Whether a line passes all filters.
+    fn selects(&self, line: &Line) -> bool {
         let matches = self
             .grep
             .as_ref()
             .is_none_or(|grep| grep.is_match(&line.text));
-        late_enough && matches && (!self.errors || is_error(&line.text))
+        matches && (!self.errors || is_error(&line.text))
     }
 }

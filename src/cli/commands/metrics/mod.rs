@@ -14,7 +14,7 @@ mod watch;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_model::{Capability, NodeId, NodePorts, parse_duration, show_duration};
+use chronik_model::{Capability, NodeId, NodePorts, show_duration};
 use chronik_supervisor::Selector;
 #[cfg(test)]
 pub(crate) use digest::{Latency, digest};
@@ -29,18 +29,18 @@ use crate::cli::context::runtime::block_on;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
 use crate::cli::output::printer::Printer;
 
-/// Maximum of `--over`. Prometheus, which `--export` configures, is better for longer measurements.
-const LONGEST: Duration = Duration::from_mins(10);
+/// The time of a measurement. For a longer one, `--export` configures Prometheus.
+const WINDOW: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Example:\n  chronik-dev metrics controller --over 10s",
+    after_help = "Example:\n  chronik-dev metrics controller",
     after_long_help = "\
 SEL selects the nodes by number or by role, as `kill --help` explains.
 
-Every node is scraped eleven times during --over. Rates are averages over that time. Latencies
+Every node is scraped eleven times in two seconds. Rates are averages over that time. Latencies
 come from histograms, so they are as exact as the buckets. Fetch latencies include the time that
-consumers wait for records. If there was no request during --over, the latency covers the time since
+consumers wait for records. If there was no request in that time, the latency covers the time since
 the node started, and is marked with a star.
 
 With --export, nothing is scraped. DIR gets prometheus.yml with the cluster's targets,
@@ -61,22 +61,11 @@ pub(crate) struct Args {
     /// Nodes to measure [default: all]
     #[arg(value_name = "SEL")]
     select: Option<Selector>,
-    /// Time to measure
-    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = parse_over, conflicts_with = "export")]
-    over: Duration,
     /// Write the Prometheus and Grafana configuration to this directory
     #[arg(long, value_name = "DIR")]
     export: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
-}
-
-fn parse_over(text: &str) -> Result<Duration, String> {
-    let over = parse_duration(text).map_err(|error| error.to_string())?;
-    if over.is_zero() || over > LONGEST {
-        return Err("expected 1ms to 10m".to_owned());
-    }
-    Ok(over)
 }
 
 /// Runs the `metrics` command, which prints the nodes' metrics. With `--export`, writes a Prometheus configuration and
@@ -99,22 +88,18 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             return export::run(directory, &spec.name, &nodes);
         }
         let watched = tokio::select! {
-            watched = watch::watch(&nodes, args.over) => watched,
+            watched = watch::watch(&nodes, WINDOW) => watched,
             _interrupt = tokio::signal::ctrl_c() => return Err(Failure::interrupted()),
         };
-        conclude(printer, args.over, (&cluster, &watched))
+        conclude(printer, &cluster, &watched)
     })
 }
 
-fn conclude(
-    printer: &Printer,
-    over: Duration,
-    (cluster, nodes): (&Cluster, &[NodeDigest]),
-) -> CommandResult {
+fn conclude(printer: &Printer, cluster: &Cluster, nodes: &[NodeDigest]) -> CommandResult {
     let name = cluster.name.as_str();
     let data = json!({
         "cluster": name,
-        "window_ms": millis(over),
+        "window_ms": millis(WINDOW),
         "nodes": nodes.iter().map(tables::json).collect::<Vec<_>>(),
     });
     if nodes.iter().all(|node| node.figures.is_err()) {
@@ -135,7 +120,7 @@ fn conclude(
             node.node
         ))
     });
-    let headline = format!("cluster {name}, over {}", show_duration(over));
+    let headline = format!("cluster {name}, over {}", show_duration(WINDOW));
     Ok(Outcome::new(data)
         .with_warnings(silent.collect())
         .with_text(tables::render(&headline, nodes, printer.stdout)))

@@ -20,9 +20,6 @@ pub(super) struct RecordArgs {
     /// Add this header to each record; can be repeated
     #[arg(short = 'H', long, value_name = "KEY=VALUE", value_parser = header)]
     header: Vec<Header>,
-    /// Timestamp of each record, in ms since 1970 [default: that of a JSON line, or now]
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(i64).range(0..))]
-    timestamp: Option<i64>,
     /// Send empty values as null
     #[arg(short = 'Z', long)]
     tombstone: bool,
@@ -75,7 +72,6 @@ impl RecordArgs {
         record
             .value
             .take_if(|value| self.tombstone && value.is_empty());
-        record.timestamp = self.timestamp.or(record.timestamp);
         record.headers.extend_from_slice(&self.header);
         encoder
             .encode(record)

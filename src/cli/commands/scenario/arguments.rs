@@ -22,7 +22,7 @@ use crate::cli::output::outcome::Failure;
 /// Value size in bytes for runs with small segments.
 const SMALL_SIZE: u32 = 16_384;
 /// A run keeps one core busy, and all runs sync to the same disk.
-const MAX_DEFAULT_JOBS: usize = 4;
+const MAX_JOBS: usize = 4;
 const SEGMENTS: &str = "log.segment.bytes";
 /// The smallest segment size that a node accepts.
 const SMALL_SEGMENTS: &str = "1048576";
@@ -94,12 +94,6 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = 1, value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub runs: u32,
-    /// How many scenarios run at the same time, each on its own cluster
-    ///
-    /// The default is one for each core, but at most 4. With --runs, the default is 1, so that the runs do not slow each
-    /// other down.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64), conflicts_with_all = ["cluster", "bootstrap"])]
-    jobs: Option<u16>,
     /// Repeat the random choices of the run that had this seed
     #[arg(long, value_name = "S")]
     pub seed: Option<u64>,
@@ -133,12 +127,9 @@ pub(crate) struct Args {
     pub acks: Acks,
     #[command(flatten)]
     pub options: ClusterOptions,
-    /// Write histories, logs and reports to this directory
+    /// Write histories, logs, report.html and junit.xml to this directory
     #[arg(long, value_name = "DIR")]
     pub report: Option<PathBuf>,
-    /// Write the results to this file as JUnit XML
-    #[arg(long, value_name = "FILE")]
-    pub junit: Option<PathBuf>,
 }
 
 fn unknown(name: &str, error: &impl ToString) -> Failure {
@@ -149,10 +140,6 @@ fn unknown(name: &str, error: &impl ToString) -> Failure {
         .map(|name| format!("did you mean {name}?"))
         .into_iter()
         .fold(failure, Failure::hint)
-}
-
-fn cannot_write(path: &Path, source: &std::io::Error) -> Failure {
-    Failure::system(format!("cannot write {}", path.display()), source)
 }
 
 /// Checks that a file can be written, and leaves it as it was.
@@ -208,7 +195,7 @@ impl Args {
             .filter(|scenario| self.extended || !scenario.is_extended)
     }
 
-    /// How many runs execute at the same time. Repeated runs measure a spread, so by default they do not share the machine.
+    /// How many runs execute at the same time. Repeated runs measure a spread, so they do not share the machine.
     pub(crate) fn jobs(&self, plan: &RunPlan) -> usize {
         let Target::Fresh(nodes) = plan.target else {
             return 1;
@@ -221,10 +208,10 @@ impl Args {
         // Such runs need several cores to keep their time limits.
         let is_heavy = nodes > 3 || !plan.engine.is_built_in();
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        match self.jobs {
-            Some(jobs) => jobs.into(),
-            None if self.runs > 1 || is_heavy => 1,
-            None => cores.min(MAX_DEFAULT_JOBS),
+        if self.runs > 1 || is_heavy {
+            1
+        } else {
+            cores.min(MAX_JOBS)
         }
     }
 
@@ -272,31 +259,24 @@ impl Args {
         sizes.repeat(self.runs as usize)
     }
 
-    /// Removes earlier verdicts from `--report` and `--junit`. If one of them fails, the other is still removed.
+    /// Removes earlier verdicts from the directory of `--report`.
     pub(crate) fn remove_old_reports(&self) -> Result<(), Failure> {
-        let removed = remove_old_report(self.report.as_deref(), &REPORT_FILES);
-        // The path may be a link or a mount point, so the file is only emptied.
-        if let Some(file) = self.junit.as_ref().filter(|path| path.is_file()) {
-            std::fs::write(file, "").map_err(|source| cannot_write(file, &source))?;
-        }
-        removed
+        remove_old_report(self.report.as_deref(), &REPORT_FILES)
     }
 
-    /// Checks in advance that the paths given by `--report` and `--junit` are writable, and fails if one is not.
-    /// Creates the `--report` directory if it is missing.
+    /// Creates the directory of `--report` if it is missing. Fails if the report could not be written there.
     pub(crate) fn check_outputs(&self) -> Result<(), Failure> {
-        if let Some(directory) = &self.report {
-            let made = DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(directory);
-            made.and_then(|()| check_file(&directory.join("report.json")))
-                .map_err(|source| cannot_write(directory, &source))?;
-        }
-        if let Some(file) = &self.junit {
-            check_file(file).map_err(|source| cannot_write(file, &source))?;
-        }
-        Ok(())
+        let Some(directory) = &self.report else {
+            return Ok(());
+        };
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(directory)
+            .and_then(|()| check_file(&directory.join("report.json")))
+            .map_err(|source| {
+                Failure::system(format!("cannot write {}", directory.display()), &source)
+            })
     }
 
     /// Builds the `chronik-dev scenario` command line that runs `scenario` again with the same seed and options.

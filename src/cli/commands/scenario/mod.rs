@@ -2,7 +2,6 @@
 
 mod arguments;
 mod bar;
-pub(crate) mod compare;
 mod drive;
 mod result_collector;
 mod run_thread;

@@ -2,7 +2,7 @@
 
 use chronik_report::Conclusion;
 use chronik_scenarios::report::{
-    self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary, junit,
+    self, Report, RunReport, ScenarioReport, SkippedScenario, json_summary,
 };
 use chronik_scenarios::runner::{RunResult, Scenario};
 use serde_json::json;
@@ -34,7 +34,7 @@ impl ResultCollector {
         }
     }
 
-    /// Adds a run's result, and rewrites the report and the JUnit file if they were requested. Fails on a write
+    /// Adds a run's result, and rewrites the report if it was requested. Fails on a write
     /// error.
     pub(super) fn add(
         &mut self,
@@ -55,11 +55,6 @@ impl ResultCollector {
         if let Some(directory) = &args.report {
             let written = report::write(directory, &self.report);
             let doing = || format!("cannot write the report in {}", directory.display());
-            written.map_err(|source| Failure::system(doing(), &source))?;
-        }
-        if let Some(file) = &args.junit {
-            let written = std::fs::write(file, junit(&self.report));
-            let doing = || format!("cannot write {}", file.display());
             written.map_err(|source| Failure::system(doing(), &source))?;
         }
         Ok(())
@@ -86,7 +81,8 @@ impl ResultCollector {
             .sum();
         if jobs.min(runs) > 1 && self.report.conclusion() != Conclusion::Pass {
             self.warnings.push(
-                "runs shared the machine; if a time limit was missed, try --jobs 1".to_owned(),
+                "runs shared the machine; if a time limit was missed, run that scenario alone"
+                    .to_owned(),
             );
         }
         self.write(args)
@@ -131,7 +127,7 @@ impl ResultCollector {
 }
 
 /// The CLI error for the report's conclusion, with commands that repeat the runs. `None` if all scenarios passed.
-pub(super) fn failure_of(report: &Report) -> Option<Failure> {
+fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].

@@ -7,7 +7,7 @@ use chronik_model::{ClientListener, ClusterSpec, HostPort};
 use chronik_project::Project;
 use chronik_supervisor::{
     AwaitedNodes, ClusterHandle, ClusterState, ClusterStatus, ControlError, ControlErrorCode,
-    LaunchRequest, LinkMode, NodeState, NodeView, Problem, ReplicaReports, SetupStatus,
+    LaunchRequest, NodeState, NodeView, Problem, ReplicaReports, SetupStatus,
     check_option_conflicts, find, load_spec,
 };
 use tokio::time::{Instant, sleep};
@@ -254,9 +254,6 @@ pub(super) fn missing_options(request: &LaunchRequest, spec: &ClusterSpec) -> Ve
     let mut words: Vec<String> = sets
         .map(|(key, value)| format!("--set {key}={value}"))
         .collect();
-    if request.links == LinkMode::Direct && !spec.direct {
-        words.push("--direct".into());
-    }
     if request.client_links && spec.client_links.is_none() {
         words.push("--client-links".into());
     }

@@ -1,6 +1,6 @@
 //! `up --dry-run`: shows what would be started.
 
-use chronik_supervisor::{ClusterDir, DryRun, LaunchRequest, LinkMode, dry_run};
+use chronik_supervisor::{ClusterDir, DryRun, LaunchRequest, dry_run};
 use serde_json::json;
 
 use crate::cli::context::cluster::user_dirs;
@@ -19,7 +19,7 @@ pub(super) fn plan(request: &LaunchRequest) -> CommandResult {
         "nodes": plan.ports.nodes.len(),
         "bootstrap": plan.ports.bootstrap_address(),
         "directory": plan.directory.as_ref().map(ClusterDir::path),
-        "links": plan.links,
+        "links": if plan.is_direct { "direct" } else { "relayed" },
         "settings": request.settings,
         "ports": tables::port_plan_json(&plan.ports),
     });
@@ -31,9 +31,10 @@ pub(super) fn plan(request: &LaunchRequest) -> CommandResult {
 
 fn plan_text(request: &LaunchRequest, plan: &DryRun) -> String {
     let stored = if plan.stored { "stored" } else { "new" };
-    let links = match plan.links {
-        LinkMode::Relayed => "through relays",
-        LinkMode::Direct => "direct",
+    let links = if plan.is_direct {
+        "direct"
+    } else {
+        "through relays"
     };
     format!(
         "{stored} cluster {}, {} nodes, links {links}, bootstrap {}\n{}",

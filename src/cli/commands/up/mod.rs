@@ -15,10 +15,8 @@ use chronik_ports::{PlanPolicy, SearchPortUse};
 use chronik_project::{Project, file_of, refuse_other_project};
 use chronik_supervisor::{
     AwaitedNodes, ClusterEvent, ClusterStatus, ControlError, ControlErrorCode, DataLocation,
-    LaunchRequest, LinkMode, StartError, SupervisorExit, find, load_spec, remove_abandoned,
-    supervise,
+    LaunchRequest, StartError, SupervisorExit, find, load_spec, remove_abandoned, supervise,
 };
-use clap::builder::FalseyValueParser;
 use tokio::sync::broadcast;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -38,14 +36,12 @@ use crate::cli::output::{environment, render};
 /// Polling interval while a stopping cluster still holds its lock.
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 
-/// `CHRONIK_<FLAG>` sets any flag. A flag on the command line overrides it.
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "Example:\n  chronik-dev up --nodes 3",
     after_long_help = "\
-Each option can also be set by an environment variable, such as CHRONIK_NODES=5. The command line
-overrides the variable, and both override the project file, chronik.toml. That file can also declare
-topics and their first records.
+The command line overrides an environment variable such as CHRONIK_NODES=5, and both override the
+project file, chronik.toml. That file can also declare topics and their first records.
 
 Exit codes:
   0    the cluster was ready, then stopped by `down` or one Ctrl-C; with -d: it is ready
@@ -69,39 +65,34 @@ pub(crate) struct Args {
     #[command(flatten)]
     cluster: ClusterNameArgs,
     /// Run in the background; return when the cluster is ready
-    #[arg(short, long, env = "CHRONIK_DETACH", value_parser = FalseyValueParser::new())]
+    #[arg(short, long)]
     detach: bool,
     /// Start a temporary cluster, removed when it stops
     ///
     /// Its data is removed with it. Without this option, `up` starts a stored cluster, whose data stays on disk for
     /// the next `up`.
-    #[arg(long, env = "CHRONIK_EPHEMERAL", value_parser = FalseyValueParser::new(),
-          conflicts_with = "data_dir")]
+    #[arg(long, conflicts_with = "data_dir")]
     ephemeral: bool,
     /// Store the cluster in this directory
-    #[arg(long, env = "CHRONIK_DATA_DIR", value_name = "DIR")]
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// Turn off the search of records; the rest of the browser page still works
-    #[arg(long, env = "CHRONIK_NO_SEARCH", value_parser = FalseyValueParser::new())]
+    #[arg(long)]
     no_search: bool,
     /// Which nodes must be ready before the cluster counts as started
-    #[arg(long, env = "CHRONIK_WAIT", value_enum, default_value_t = AwaitedNodes::All, value_name = "WHO")]
+    #[arg(long, value_enum, default_value_t = AwaitedNodes::All, value_name = "WHO")]
     wait: AwaitedNodes,
     /// How long to wait until the cluster is ready [default: 60s, or the limit in the engine's file]
-    #[arg(long, env = "CHRONIK_TIMEOUT", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
-    /// Connect the nodes directly, instead of through relays (TCP proxies). `net` then cannot inject faults between them
-    #[arg(long, env = "CHRONIK_DIRECT", value_parser = FalseyValueParser::new())]
-    direct: bool,
     /// Open the dashboard; quitting it asks whether to stop the cluster
-    #[arg(long, env = "CHRONIK_UI", value_parser = FalseyValueParser::new(),
-          conflicts_with_all = ["detach", "dry_run"])]
+    #[arg(long, conflicts_with_all = ["detach", "dry_run"])]
     ui: bool,
     /// Show what would be started, and start nothing
-    #[arg(long, env = "CHRONIK_DRY_RUN", value_parser = FalseyValueParser::new())]
+    #[arg(long)]
     dry_run: bool,
     /// Stop the cluster when stdin is closed, so that it ends with the process that started it
-    #[arg(long, env = "CHRONIK_UNTIL_STDIN_CLOSES", value_parser = FalseyValueParser::new(), conflicts_with_all = ["detach", "ui"])]
+    #[arg(long, conflicts_with_all = ["detach", "ui"])]
     until_stdin_closes: bool,
     #[command(flatten)]
     options: ClusterOptions,
@@ -266,11 +257,6 @@ impl Args {
                 SearchPortUse::Off
             } else {
                 SearchPortUse::On
-            },
-            links: if self.direct {
-                LinkMode::Direct
-            } else {
-                LinkMode::Relayed
             },
             features: options.features(&running)?,
             project: None,

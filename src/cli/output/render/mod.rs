@@ -211,7 +211,7 @@ mod tests {
     fn the_json_output_of_a_failed_command_can_contain_both_data_and_an_error() {
         let outcome = Outcome::new(json!({"verdict": "fail"})).with_error(failure());
         assert_eq!(outcome.exit, Exit::NotReady);
-        let envelope = super::envelope("verify", &outcome);
+        let envelope = super::envelope("verdict", &outcome);
         let envelope: Value = serde_json::from_str(&envelope).unwrap();
         assert_eq!(envelope["status"], "error");
         assert_eq!(envelope["data"]["verdict"], "fail");

@@ -1,26 +1,23 @@
-//! `GET /metrics`: the node's metrics in Prometheus' classic text format, or as OpenMetrics.
+//! `GET /metrics`: the node's metrics in Prometheus' text format.
 //!
 //! Values are read from the components on each scrape; this module has no counters of its own. A
 //! value that this node does not know is left out, never reported as 0.
 
 mod components;
 mod families;
-mod format;
 mod node;
-mod openmetrics;
 mod partitions;
 mod process;
 #[cfg(test)]
 mod tests;
 
 use families::MetricFamilies;
-pub(super) use format::Format;
 use prometheus::TextEncoder;
 
 use super::StatusSources;
 
 /// Renders all metrics of this node. Fails if the Prometheus encoder rejects a metric family.
-pub(super) fn render(sources: &StatusSources, format: Format) -> prometheus::Result<String> {
+pub(super) fn render(sources: &StatusSources) -> prometheus::Result<String> {
     let status = sources.status();
     let mut families = MetricFamilies::default();
     node::add(&mut families, sources, &status);
@@ -28,9 +25,5 @@ pub(super) fn render(sources: &StatusSources, format: Format) -> prometheus::Res
     components::add_broker(&mut families, &sources.broker);
     components::add_storage(&mut families, &sources.cluster.storage.stats());
     process::add(&mut families);
-    let families = families.into_sorted();
-    match format {
-        Format::Classic => TextEncoder::new().encode_to_string(&families),
-        Format::OpenMetrics => Ok(openmetrics::encode(&families)),
-    }
+    TextEncoder::new().encode_to_string(&families.into_sorted())
 }

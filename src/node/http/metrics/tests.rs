@@ -1,4 +1,4 @@
-//! Tests of both text formats on the same families, and of families without samples.
+//! Tests of the text format, and of families without samples.
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use prometheus::proto::MetricFamily;
 
 use super::components::{add_requests, add_syncs};
 use super::families::MetricFamilies;
-use super::openmetrics;
 use crate::broker::BrokerStats;
 use crate::storage::StorageStats;
 
@@ -42,44 +41,22 @@ fn storage() -> StorageStats {
 }
 
 #[test]
-fn openmetrics_output_matches_the_snapshot() {
-    insta::assert_snapshot!(openmetrics::encode(&families()));
-}
-
-#[test]
-fn classic_output_matches_the_snapshot() {
+fn the_text_matches_its_snapshot() {
     let text = TextEncoder::new().encode_to_string(&families()).unwrap();
     insta::assert_snapshot!(text);
-}
-
-#[test]
-fn the_prometheus_and_openmetrics_formats_report_the_same_values() {
-    let numbers = |text: &str| {
-        let mut numbers: Vec<String> = text
-            .lines()
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.rsplit_once(' '))
-            .map(|(_, number)| number.to_owned())
-            .collect();
-        numbers.sort_unstable();
-        numbers
-    };
-    let classic = TextEncoder::new().encode_to_string(&families()).unwrap();
-    let open = openmetrics::encode(&families());
-    assert_eq!(numbers(&classic), numbers(&open));
-    assert!(numbers(&open).len() > 15, "{open}");
 }
 
 #[test]
 fn kafka_api_latency_histograms_are_exported_even_before_the_first_request() {
     let mut families = MetricFamilies::default();
     add_requests(&mut families, &BrokerStats::default());
-    let text = openmetrics::encode(&families.into_sorted());
+    let text = TextEncoder::new()
+        .encode_to_string(&families.into_sorted())
+        .unwrap();
     for api in ["Produce", "Fetch", "Metadata", "JoinGroup"] {
         let all = format!("chronik_request_seconds_bucket{{api=\"{api}\",le=\"+Inf\"}} 0\n");
         assert!(text.contains(&all), "{text}");
     }
     let bounds = BrokerStats::LATENCY_BOUNDS;
     assert_eq!(bounds[bounds.len() - 1], Duration::from_millis(2_500));
-    assert!(text.contains("le=\"1.0\""), "a whole bound is a float");
 }

@@ -1,5 +1,7 @@
 //! `verdict`: checks what the clients of a running cluster have done. `run` ends with the same check.
 
+mod file;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,7 +26,6 @@ use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_o
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 
-pub(crate) const RECORDING_EXTENSION: &str = "msgpack";
 const RECORDING: &str = "recording.msgpack";
 /// The variable that has the database of a rule, unless the rule or `--dependency` names another.
 pub(crate) const DATABASE_URL: &str = "DATABASE_URL";
@@ -38,17 +39,26 @@ pub(crate) const PAGE: &str = "report.html";
 Checks the requests that your clients have sent, and the rules of --expect. The cluster records those
 requests only if it was started with --client-links. The verdict covers the time since that start.
 
+With FILE, the command needs no cluster. It repeats the checks of an earlier test, from the file
+that the test wrote with --report DIR: DIR/history.jsonl of `scenario`, or DIR/recording.msgpack of
+`crash-test`, `run` or `verdict`.
+
 Exit codes:
   0  no error was found
   1  an error was found
-  5  the cluster runs without --client-links
+  2  usage error
+  5  the cluster runs without --client-links, or FILE cannot be read
   6  no such cluster, or not running
   7  UNKNOWN: too little evidence, for example because no client produced or consumed
 
-Example:
-  chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out"
+Examples:
+  chronik-dev verdict --expect 'orders.id => invoices.order_id' --strict --report out
+  chronik-dev verdict report/history.jsonl"
 )]
 pub(crate) struct Args {
+    /// Check this file of a report again, instead of a cluster
+    #[arg(conflicts_with_all = ["ClusterNameArgs", "VerdictArgs"])]
+    file: Option<PathBuf>,
     #[command(flatten)]
     cluster: ClusterNameArgs,
     #[command(flatten)]
@@ -91,7 +101,7 @@ pub(crate) struct VerdictArgs {
     /// How long to wait at most for your application to write its last outputs, before the rules are checked [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration, help_heading = "Verdict")]
     settle: Option<Duration>,
-    /// Write report.html and junit.xml to this directory, and a recording that `verify` can check again
+    /// Write report.html and junit.xml to this directory, and a recording that `verdict FILE` can check again
     #[arg(long, value_name = "DIR", help_heading = "Verdict")]
     pub report: Option<PathBuf>,
 }
@@ -122,9 +132,12 @@ impl VerdictArgs {
     }
 }
 
-/// Runs the `verdict` command, which checks the recorded client traffic and reports the result. Fails if the cluster is
-/// not running or records no traffic, or its topics cannot be read.
+/// Checks the traffic that a cluster has recorded, or the file of a report. Fails if the cluster is not running or
+/// records no traffic, or if its topics or the file cannot be read.
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
+    if let Some(path) = &args.file {
+        return file::check(printer, path);
+    }
     args.verdict.remove_old_report()?;
     let report = block_on(check(
         &args.cluster.choose(printer)?,
@@ -329,20 +342,6 @@ fn limits(report: &ApplicationReport) -> Vec<&'static str> {
         limits.push("processing was not checked: see --expect");
     }
     limits
-}
-
-/// Reruns the checks on a saved recording of an application's Kafka traffic, and reports the result. Fails if the file
-/// cannot be read or decoded.
-pub(crate) fn verify(printer: &Printer, path: &Path) -> CommandResult {
-    let name = path.display();
-    let bytes = std::fs::read(path)
-        .map_err(|source| Failure::system(format!("cannot read {name}"), &source))?;
-    let recording = Recording::decode(&bytes).ok_or_else(|| {
-        Failure::usage(format!(
-            "{name} is damaged, or is not a recording of this version of chronik-dev"
-        ))
-    })?;
-    outcome(printer, &ApplicationReport::new(recording), None)
 }
 
 /// Returns the default directory for the report of the `verdict` command. It is `report`, or `chronik-report` if

@@ -1,41 +1,42 @@
-//! `verify HISTORY`: checks a recorded history again, offline.
+//! `verdict FILE`: checks the history of a scenario or the recording of an application again, without a cluster.
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use chronik_application::Recording;
+use chronik_application::report::ApplicationReport;
 use chronik_scenarios::checker::{CheckReport, InvariantReport, InvariantResult, check_history};
 use chronik_scenarios::history::{History, millis, read_history};
 use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
-use super::verdict;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
-#[derive(Debug, clap::Args)]
-#[command(
-    after_help = "Example:\n  chronik-dev verify report/history.jsonl",
-    after_long_help = "With --report DIR, a test keeps what it has recorded. `scenario` writes DIR/history.jsonl. \
-`crash-test`, `run` and `verdict` write DIR/recording.msgpack. `verify` repeats the checks on such a file, and needs no \
-cluster.\n\n\
-Exit codes:\n  0  no invariant was violated\n  1  an invariant was violated\n  2  usage error\n  5  the file is missing, or is not a history\n  \
-7  too little data to decide\n\n\
-Example:\n  chronik-dev verify report/history.jsonl --json"
-)]
-pub(crate) struct Args {
-    /// The file history.jsonl or recording.msgpack of a report
-    #[arg(value_name = "HISTORY")]
-    history: PathBuf,
+/// Fails if the file is unreadable or invalid. Violations are reported in the `Ok` result.
+pub(super) fn check(printer: &Printer, path: &Path) -> CommandResult {
+    if path.extension() == Path::new(super::RECORDING).extension() {
+        check_recording(printer, path)
+    } else {
+        check_scenario(printer, path)
+    }
 }
 
-/// Runs the `verify` command, which checks the recorded history of a test run for violations. Fails if the file is
-/// unreadable or invalid. Violations are reported in the `Ok` result.
-pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
-    if args.history.extension() == Some(verdict::RECORDING_EXTENSION.as_ref()) {
-        return verdict::verify(printer, &args.history);
-    }
-    let history = load(args)?;
+fn check_recording(printer: &Printer, path: &Path) -> CommandResult {
+    let name = path.display();
+    let bytes = std::fs::read(path)
+        .map_err(|source| Failure::system(format!("cannot read {name}"), &source))?;
+    let recording = Recording::decode(&bytes).ok_or_else(|| {
+        Failure::usage(format!(
+            "{name} is damaged, or is not a recording of this version of chronik-dev"
+        ))
+    })?;
+    super::outcome(printer, &ApplicationReport::new(recording), None)
+}
+
+fn check_scenario(printer: &Printer, path: &Path) -> CommandResult {
+    let history = load(path)?;
     let judgment = check_history(&history);
     let text = render::judgment::format_report(&history.header, &judgment, printer.stdout);
     let outcome = Outcome::new(json(&history, &judgment)).with_text(text);
@@ -62,17 +63,17 @@ fn error(history: &History, judgment: &CheckReport) -> Option<Failure> {
     Some(failure.hint(format!("repeat it: {}", history.header.repeat)))
 }
 
-fn load(args: &Args) -> Result<History, Failure> {
-    let name = escape(&args.history.display().to_string());
-    let file = File::open(&args.history).map_err(|source| {
+fn load(path: &Path) -> Result<History, Failure> {
+    let name = escape(&path.display().to_string());
+    let file = File::open(path).map_err(|source| {
         let message = format!("cannot open the history {name}: {source}");
-        Failure::new(Exit::Precondition, "NO_HISTORY", message).hint(which_file(&args.history))
+        Failure::new(Exit::Precondition, "NO_HISTORY", message).hint(which_file(path))
     })?;
     read_history(file).map_err(|error| {
         let message = format!("{name} is not a history file");
         Failure::new(Exit::Precondition, "BAD_HISTORY", message)
             .fact(format!("caused by: {}", escape(&error.to_string())))
-            .hint(which_file(&args.history))
+            .hint(which_file(path))
     })
 }
 

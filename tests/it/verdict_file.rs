@@ -1,4 +1,4 @@
-//! `verify` checks a recorded history, and names the problem in a damaged one.
+//! `verdict FILE` checks a recorded history, and names the problem in a damaged one.
 
 use std::fs;
 use std::path::PathBuf;
@@ -165,7 +165,7 @@ async fn verify(bytes: &[u8]) -> CommandResult {
     let user = User::new();
     let path: PathBuf = user.path("history.jsonl");
     fs::write(&path, bytes).unwrap();
-    user.call(&["verify", path.to_str().unwrap()]).await
+    user.call(&["verdict", path.to_str().unwrap()]).await
 }
 
 #[tokio::test]
@@ -282,7 +282,7 @@ async fn verify_rejects_an_invalid_or_missing_history_file_with_the_reason() {
         );
     }
     let user = User::new();
-    let ran = user.call(&["verify", "/nowhere/history.jsonl"]).await;
+    let ran = user.call(&["verdict", "/nowhere/history.jsonl"]).await;
     assert_eq!(
         (ran.code, ran.error_code()),
         (Some(5), "NO_HISTORY"),

@@ -75,7 +75,7 @@ MATRIX = [
         npm("@elastic/elasticsearch@{}", "kafkajs@2.2.4"),
         whole("elasticsearch.js"),
     ),
-    Client("Prometheus", ["Debian"], unpacked("prometheus", pypi("prometheus-client==0.26.0")), whole("prometheus.py")),
+    Client("Prometheus", ["Debian"], unpacked("prometheus"), whole("prometheus.py")),
 ]
 
 # The newest version of each, without kills: what CI runs.

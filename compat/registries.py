@@ -69,18 +69,17 @@ def debian(program, package):
     return install
 
 
-def unpacked(package, beside):
-    """Unpacks the package, because an installed one would start a service. `beside` installs the program's needs."""
+def unpacked(package):
+    """Unpacks the package, because an installed one would start a service."""
 
     def unpack(folder):
         root("apt-get", "update", "-qq")
         run("apt-get", "download", "-qq", package, cwd=folder)
         run("dpkg-deb", "-x", next(folder.glob("*.deb")), folder)
 
-    def install(folder, version):
+    def install(folder, _version):
         once(folder, unpack)
-        command = beside(folder.with_name(folder.name + "-needs"), version)
-        return lambda name: ["env", f"PATH={folder}/usr/bin:{os.environ['PATH']}", *command(name)]
+        return lambda name: ["env", f"PATH={folder}/usr/bin:{os.environ['PATH']}", sys.executable, PROGRAMS / name]
 
     return install
 

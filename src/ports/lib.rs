@@ -24,8 +24,8 @@ mod lease;
 mod limit_reports;
 mod locks;
 mod loopback;
-mod peers;
 pub mod panics;
+mod peers;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,13 @@
 
 use clap::builder::styling::Style;
 use clap::{Arg, Command};
+use console::Term;
+
+use super::wrap::wrap;
+use crate::cli::output::environment;
+
+/// Longer lines are hard to read.
+const MAX_WIDTH: usize = 100;
 
 const HEADING: Style = Style::new().bold().underline();
 const NAME: Style = Style::new().bold();
@@ -62,8 +69,31 @@ pub(super) fn long(root: Command) -> Command {
         .map(|(heading, names)| described_group(&root, heading, names))
         .concat();
     let tests = section("Which command judges what", WHICH_TEST.into_iter());
-    let body = format!("{groups}{tests}{HEADING}Options:{HEADING:#}\n{{options}}{{after-help}}");
-    with_body(root, &body)
+    let options = format!("{HEADING}Options:{HEADING:#}\n{{options}}");
+    let body = format!("{groups}{tests}{options}{}", long_text(&root));
+    with_body(root, &body).mut_subcommands(lengthen)
+}
+
+fn lengthen(command: Command) -> Command {
+    let body = format!("{{all-args}}{}", long_text(&command));
+    with_body(command, &body).mut_subcommands(lengthen)
+}
+
+/// The text below the options, for the template. clap leaves a template as it is. With the tag `{after-help}`, it would
+/// wrap each line of the source again, also that of an example.
+fn long_text(command: &Command) -> String {
+    let text = command.get_after_long_help().or(command.get_after_help());
+    text.map_or_else(String::new, |text| {
+        format!("\n\n{}", wrap(&text.to_string(), width()))
+    })
+}
+
+fn width() -> usize {
+    let terminal = Term::stdout()
+        .size_checked()
+        .map(|(_, columns)| columns.into());
+    let columns = terminal.or_else(|| environment::variable("COLUMNS")?.parse().ok());
+    columns.unwrap_or(MAX_WIDTH).min(MAX_WIDTH)
 }
 
 /// Prepares `root` and all its commands for `-h`.
@@ -105,7 +135,7 @@ fn shorten(command: Command) -> Command {
 }
 
 fn with_body(command: Command, body: &str) -> Command {
-    command.help_template(format!(
+    command.term_width(width()).help_template(format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{body}"
     ))
 }

@@ -7,6 +7,7 @@ mod habits;
 mod help;
 #[cfg(test)]
 mod tests;
+mod wrap;
 
 use std::ffi::OsString;
 

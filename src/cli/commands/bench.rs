@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 
 /// Maximum of `--in-flight` times `--size`. `bench` needs up to twice this much memory.
@@ -70,7 +70,9 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             "{} of {} records were not acked",
             report.given_up, args.messages
         );
-        return Err(Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(outcome.data));
+        return Err(
+            Failure::new(Exit::Failed, FailureCode::NotDelivered, message).with_data(outcome.data),
+        );
     }
     let warnings = match report.failed_attempts {
         0 => Vec::new(),
@@ -111,7 +113,7 @@ fn failure(target: &Target, error: &BenchError) -> Failure {
         BenchError::Create { source, .. } => target.request_failure("create the topic", source),
         BenchError::Delete { source, .. } => target.request_failure("delete the topic", source),
         BenchError::Open(_) | BenchError::Push { .. } => {
-            Failure::new(Exit::Precondition, "NO_ANSWER", error.to_string())
+            Failure::new(Exit::Precondition, FailureCode::NoAnswer, error.to_string())
                 .hint(target.status_hint())
         }
     }

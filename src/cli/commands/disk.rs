@@ -8,7 +8,7 @@ use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::parse_fault_duration;
 use crate::cli::context::faults::FaultTarget;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, clap::Args)]
@@ -121,8 +121,11 @@ fn destroy(args: &LossArgs, fault: DiskFault) -> CommandResult {
             "cluster {} is a stored cluster, and would lose the records that only this node has",
             cluster.name
         );
-        return Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-            .hint("add --accept-loss, or use a temporary cluster, which `up --ephemeral` starts"));
+        return Err(
+            Failure::new(Exit::Precondition, FailureCode::Precondition, message).hint(
+                "add --accept-loss, or use a temporary cluster, which `up --ephemeral` starts",
+            ),
+        );
     }
     inject(cluster, &args.target.select, fault, None)
 }

@@ -20,7 +20,7 @@ Exit codes:
 
 Examples:
   eval \"$(chronik-dev env)\"
-  chronik-dev env | source"
+  chronik-dev env | source    # in fish"
 )]
 pub(crate) struct Args {
     #[command(flatten)]

@@ -10,7 +10,7 @@ use super::topic::Deletion;
 use crate::cli::context::log_position::LogPosition;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::{Table, format_count, to_json};
 
@@ -230,7 +230,7 @@ async fn find_without_members(
             let members = format_count(group.members.len() as u64, "member");
             Err(Failure::new(
                 Exit::Precondition,
-                "GROUP_NOT_EMPTY",
+                FailureCode::GroupNotEmpty,
                 format!("group {name:?} has {members}"),
             )
             .hint("stop its consumers; one that was killed stays until its session times out"))
@@ -242,7 +242,7 @@ async fn find_without_members(
 fn no_group(target: &Target, name: &str) -> Failure {
     Failure::new(
         Exit::Precondition,
-        "NO_GROUP",
+        FailureCode::NoGroup,
         format!("there is no group {name:?}"),
     )
     .hint(target.command_line("group list"))

@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment::{self, PROJECT_FILE};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::render;
 
 /// File modes, before the umask.
@@ -186,10 +186,12 @@ fn write_new(name: &str, text: &str, mode: u32) -> Result<(), Failure> {
                 .inspect_err(|_| drop(fs::remove_file(name)))
         });
     written.map_err(|source| match source.kind() {
-        ErrorKind::AlreadyExists => {
-            Failure::new(Exit::Precondition, "PRECONDITION", format!("{name} exists"))
-                .hint("edit it, or move it away first")
-        }
+        ErrorKind::AlreadyExists => Failure::new(
+            Exit::Precondition,
+            FailureCode::Precondition,
+            format!("{name} exists"),
+        )
+        .hint("edit it, or move it away first"),
         _ => Failure::system(format!("cannot write {name}"), &source),
     })
 }

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 
 /// A wait for the nodes fails after this time without progress.
@@ -203,12 +203,14 @@ async fn refuse_while_down(
         .map(|node| node.0.to_string())
         .collect();
     let without = format!("repair --accept-loss --without {}", excluded.join(","));
-    Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-        .hint(start)
-        .hint(format!(
-            "{} continues without its data",
-            cluster.command_line(&without)
-        )))
+    Err(
+        Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+            .hint(start)
+            .hint(format!(
+                "{} continues without its data",
+                cluster.command_line(&without)
+            )),
+    )
 }
 
 /// The nodes `without` start empty, and must then reach all other nodes.
@@ -236,8 +238,10 @@ async fn refuse_during_faults(
     };
     let message =
         format!("{obstacle}, so the excluded nodes could not copy the records of the others");
-    Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-        .hint(cluster.command_line(&remedy)))
+    Err(
+        Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+            .hint(cluster.command_line(&remedy)),
+    )
 }
 
 /// Permits the loss, starts the nodes `without`, and waits until every partition has a leader and complete replicas.
@@ -286,7 +290,7 @@ async fn wait_until_repaired(
         if let Some(down) = status.nodes.iter().find(|node| node.pid.is_none()) {
             let message = format!("the repair is not finished: {} is down", down.name);
             return Err(
-                Failure::new(Exit::NotReady, "NOT_READY", message).hint(format!(
+                Failure::new(Exit::NotReady, FailureCode::NotReady, message).hint(format!(
                     "run `{}`, and then `{}` again",
                     cluster.command_line("up -d --wait none"),
                     cluster.command_line("repair --accept-loss")
@@ -330,7 +334,7 @@ impl Progress {
 }
 
 fn not_ready(cluster: &Cluster, message: String) -> Failure {
-    Failure::new(Exit::NotReady, "NOT_READY", message)
+    Failure::new(Exit::NotReady, FailureCode::NotReady, message)
         .hint(format!(
             "if `{}` shows paused nodes or network faults, end them, and repeat this command",
             cluster.command_line("status")

@@ -12,7 +12,7 @@ use crate::cli::context::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::context::project;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
 
@@ -99,7 +99,7 @@ fn project_file(
     if is_unrelated || (here.is_none() && !args.cluster.is_given()) {
         return Err(Failure::new(
             Exit::Precondition,
-            "PRECONDITION",
+            FailureCode::Precondition,
             format!(
                 "cluster {} was not set up from a chronik.toml in this directory or above",
                 cluster.name
@@ -117,7 +117,7 @@ fn project_file(
     match here.or(own) {
         Some(file) if !file.exists() => Err(Failure::new(
             Exit::Precondition,
-            "PRECONDITION",
+            FailureCode::Precondition,
             format!("the project file {} does not exist", file.display()),
         )
         .hint(format!(

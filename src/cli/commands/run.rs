@@ -25,7 +25,9 @@ use crate::cli::context::fault_names::fault_of_run;
 use crate::cli::context::launch;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, termination_signals};
+use crate::cli::output::outcome::{
+    CommandResult, Exit, Failure, FailureCode, Outcome, termination_signals,
+};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::{describe, refusal_text};
 
@@ -368,7 +370,7 @@ impl From<RunnerError> for Failure {
     fn from(error: RunnerError) -> Self {
         match error {
             RunnerError::Control(error) => error.into(),
-            other => Self::new(Exit::Precondition, "SYSTEM", other.to_string()),
+            other => Self::new(Exit::Precondition, FailureCode::System, other.to_string()),
         }
     }
 }

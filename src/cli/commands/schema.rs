@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::Target;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::{Table, to_json};
 
@@ -183,11 +183,11 @@ async fn registry_of(cluster: &Cluster) -> Result<RegistryClient, Failure> {
         format!("{down}, then {up} starts one and keeps the data")
     };
     let message = format!("cluster {:?} has no Schema Registry", cluster.name.as_str());
-    Err(Failure::new(Exit::Precondition, "REGISTRY_OFF", message).hint(hint))
+    Err(Failure::new(Exit::Precondition, FailureCode::RegistryOff, message).hint(hint))
 }
 
 fn no_schema(message: String) -> Failure {
-    Failure::new(Exit::Precondition, "NO_SCHEMA", message)
+    Failure::new(Exit::Precondition, FailureCode::NoSchema, message)
 }
 
 fn format_name(format: Format) -> &'static str {

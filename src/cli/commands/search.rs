@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::Target;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
 use crate::cli::output::render::hits::{self, SearchResponse};
@@ -85,9 +85,11 @@ async fn ask(args: &Args, cluster: &Cluster) -> Result<Bytes, Failure> {
             target.suggest_topic(&args.topic, Err(failure)).await
         }
         Err(error @ http::HttpError::TooLarge { .. }) => {
-            Err(Failure::new(Exit::Usage, "QUERY", "the hits are too large")
-                .fact(format!("caused by: {error}"))
-                .hint("a lower --size shows fewer hits at a time"))
+            Err(
+                Failure::new(Exit::Usage, FailureCode::Query, "the hits are too large")
+                    .fact(format!("caused by: {error}"))
+                    .hint("a lower --size shows fewer hits at a time"),
+            )
         }
         Err(error) => Err(no_answer(cluster, &error.to_string())),
     }
@@ -98,9 +100,11 @@ async fn find_server(cluster: &Cluster) -> Result<http::HttpServer, Failure> {
     let spec = cluster.spec()?;
     if !spec.has_search {
         let message = format!("cluster {:?} runs without search", spec.name);
-        return Err(Failure::new(Exit::Precondition, "SEARCH_OFF", message)
-            .fact("it was created with --no-search, which cannot be changed")
-            .hint("chronik-dev up -d --cluster OTHER starts one with search"));
+        return Err(
+            Failure::new(Exit::Precondition, FailureCode::SearchOff, message)
+                .fact("it was created with --no-search, which cannot be changed")
+                .hint("chronik-dev up -d --cluster OTHER starts one with search"),
+        );
     }
     if cluster.is_stopped() {
         return Err(cluster.not_running());
@@ -152,10 +156,10 @@ fn refused(args: &Args, cluster: &Cluster, (status, body): (u16, &[u8])) -> Fail
     let failure = match status {
         404 => {
             let message = format!("there is no topic {topic:?}");
-            Failure::new(Exit::Precondition, "NO_TOPIC", message)
+            Failure::new(Exit::Precondition, FailureCode::NoTopic, message)
                 .hint(cluster.command_line("topic list"))
         }
-        400 | 413 => Failure::new(Exit::Usage, "QUERY", "the query was rejected")
+        400 | 413 => Failure::new(Exit::Usage, FailureCode::Query, "the query was rejected")
             .fact(format!("caused by: {reason}"))
             .hint("chronik-dev search --help shows the query syntax"),
         _ => no_answer(cluster, &reason),
@@ -171,7 +175,7 @@ fn no_running_node(cluster: &Cluster, status: &ClusterStatus) -> Failure {
         .iter()
         .map(|node| format!("{} is {}", node.name, node.state))
         .fold(
-            Failure::new(Exit::NoCluster, "NOT_RUNNING", message),
+            Failure::new(Exit::NoCluster, FailureCode::NotRunning, message),
             Failure::fact,
         )
         .hint(cluster.command_line("status"))
@@ -179,7 +183,7 @@ fn no_running_node(cluster: &Cluster, status: &ClusterStatus) -> Failure {
 }
 
 fn no_answer(cluster: &Cluster, reason: &str) -> Failure {
-    Failure::new(Exit::NotReady, "NO_ANSWER", "the search failed")
+    Failure::new(Exit::NotReady, FailureCode::NoAnswer, "the search failed")
         .fact(format!("caused by: {reason}"))
         .hint(cluster.command_line("status"))
 }
@@ -187,7 +191,7 @@ fn no_answer(cluster: &Cluster, reason: &str) -> Failure {
 fn foreign_server() -> Failure {
     Failure::new(
         Exit::Precondition,
-        "NO_ANSWER",
+        FailureCode::NoAnswer,
         "the program on the search port is not chronik-dev",
     )
 }

@@ -11,7 +11,7 @@ use chronik_supervisor::{
 use super::project;
 use crate::cli::output::advice::{advice, command};
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::printer::{Format, Printer};
 
 const CLUSTER_VARIABLE: &str = "CHRONIK_CLUSTER";
@@ -83,8 +83,10 @@ impl ClusterNameArgs {
         match environment::project_file() {
             Some(here) if is_unowned && ClusterName::of_project(&here) != *name => {
                 let message = format!("cluster {name} was not set up from {}", here.display());
-                Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-                    .hint(format!("if you mean that cluster, add --cluster {name}")))
+                Err(
+                    Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+                        .hint(format!("if you mean that cluster, add --cluster {name}")),
+                )
             }
             _ => Ok(cluster),
         }
@@ -126,7 +128,7 @@ fn refuse_foreign(name: &ClusterName) -> Result<(), Failure> {
             owner.display()
         ),
     };
-    let mut failure = Failure::new(Exit::Precondition, "PRECONDITION", message);
+    let mut failure = Failure::new(Exit::Precondition, FailureCode::Precondition, message);
     if environment::variable(CLUSTER_VARIABLE).is_some() {
         failure = failure.hint(format!("{CLUSTER_VARIABLE} names it; `unset {CLUSTER_VARIABLE}` selects the cluster of this directory"));
     }
@@ -159,12 +161,14 @@ impl Cluster {
             cluster.name,
             moved.display()
         );
-        Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-            .hint(format!(
-                "if that project has moved here, `{}` takes over its data",
-                cluster.command_line("up -d")
-            ))
-            .hint("otherwise change `name` in chronik.toml"))
+        Err(
+            Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+                .hint(format!(
+                    "if that project has moved here, `{}` takes over its data",
+                    cluster.command_line("up -d")
+                ))
+                .hint("otherwise change `name` in chronik.toml"),
+        )
     }
 
     /// Connects to the cluster's supervisor process. Fails if the cluster is not running.
@@ -205,8 +209,10 @@ impl Cluster {
             "`{command}` is not available with engine {}",
             spec.engine.name()
         );
-        Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-            .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"))
+        Err(
+            Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+                .hint("chronik-dev up -d --cluster OTHER starts a cluster that has it"),
+        )
     }
 
     /// Returns the nodes that `selector` names, or all nodes if it is `None`. Fails if the cluster does not have the
@@ -252,20 +258,21 @@ pub(crate) fn user_dirs() -> UserDirs {
 
 impl From<ControlError> for Failure {
     fn from(error: ControlError) -> Self {
-        let exit = match error.code {
-            ControlErrorCode::Usage => Exit::Usage,
-            ControlErrorCode::NotReady => Exit::NotReady,
-            ControlErrorCode::NodeDied => Exit::NodeDied,
-            ControlErrorCode::PortTaken
-            | ControlErrorCode::Precondition
-            | ControlErrorCode::SetupFailed
-            | ControlErrorCode::AlreadyRunning => Exit::Precondition,
-            ControlErrorCode::NoCluster | ControlErrorCode::NotRunning => Exit::NoCluster,
-            ControlErrorCode::Locked => Exit::Locked,
-            ControlErrorCode::Interrupted => Exit::Interrupted,
-            ControlErrorCode::Bug => Exit::Bug,
+        let (exit, code) = match error.code {
+            ControlErrorCode::Usage => (Exit::Usage, FailureCode::Usage),
+            ControlErrorCode::NotReady => (Exit::NotReady, FailureCode::NotReady),
+            ControlErrorCode::NodeDied => (Exit::NodeDied, FailureCode::NodeDied),
+            ControlErrorCode::PortTaken => (Exit::Precondition, FailureCode::PortTaken),
+            ControlErrorCode::Precondition => (Exit::Precondition, FailureCode::Precondition),
+            ControlErrorCode::AlreadyRunning => (Exit::Precondition, FailureCode::AlreadyRunning),
+            ControlErrorCode::SetupFailed => (Exit::Precondition, FailureCode::SetupFailed),
+            ControlErrorCode::NoCluster => (Exit::NoCluster, FailureCode::NoCluster),
+            ControlErrorCode::NotRunning => (Exit::NoCluster, FailureCode::NotRunning),
+            ControlErrorCode::Locked => (Exit::Locked, FailureCode::Locked),
+            ControlErrorCode::Interrupted => (Exit::Interrupted, FailureCode::Interrupted),
+            ControlErrorCode::Bug => (Exit::Bug, FailureCode::Bug),
         };
-        let failure = Self::new(exit, error.code.as_str(), error.message);
+        let failure = Self::new(exit, code, error.message);
         let failure = error.facts.into_iter().fold(failure, Self::fact);
         let problem = error.problem.as_deref();
         let advice = problem.map(|(cluster, problem)| advice(cluster, problem));

@@ -9,7 +9,7 @@ use chronik_model::{ClientListener, ContainerAddresses, Forwarder, HostPort, hos
 use chronik_project::{ContainerInterface, Project, ProjectContainers};
 use indexmap::IndexMap;
 
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 
 /// The default bridge of Docker. The containers of all other networks reach its address too.
@@ -248,8 +248,10 @@ fn require_local(address: Ipv4Addr) -> Result<Ipv4Addr, Failure> {
         return Ok(address);
     }
     let message = format!("{address} is not an address of this machine");
-    Err(Failure::new(Exit::Precondition, "PRECONDITION", message)
-        .hint("start Docker, and use --listen-containers without an address"))
+    Err(
+        Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+            .hint("start Docker, and use --listen-containers without an address"),
+    )
 }
 
 /// The address at which containers reach this machine.
@@ -269,7 +271,7 @@ pub(crate) fn container_bridge() -> Option<Ipv4Addr> {
 fn no_bridge() -> Failure {
     Failure::new(
         Exit::Precondition,
-        "PRECONDITION",
+        FailureCode::Precondition,
         format!("this machine has no container bridge {BRIDGE}"),
     )
     .hint("start Docker, or name an address: --listen-containers=ADDRESS")

@@ -10,7 +10,7 @@ use nix::unistd::{AccessFlags, access};
 
 use super::cluster::user_dirs;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 
 #[derive(Debug, Clone, clap::Args)]
@@ -196,6 +196,6 @@ pub(crate) fn read(name: &str) -> Result<ExternalEngine, Failure> {
 }
 
 fn missing(message: String, hint: Option<&str>) -> Failure {
-    let failure = Failure::new(Exit::Precondition, "PRECONDITION", message);
+    let failure = Failure::new(Exit::Precondition, FailureCode::Precondition, message);
     hint.into_iter().fold(failure, Failure::hint)
 }

@@ -16,7 +16,7 @@ use chronik_supervisor::{ClusterName, Panic, PanicLog, escape};
 
 use super::cluster::user_dirs;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::render::clock::timestamp;
 
 /// The message of a failed assertion may contain a whole request.
@@ -37,7 +37,7 @@ pub(crate) fn watch_command() {
 pub(crate) fn check_command() -> Result<(), Failure> {
     if HAS_COMMAND_PANICKED.load(Ordering::Relaxed) {
         let message = "a task of this command panicked, which is a bug in chronik-dev";
-        return Err(Failure::new(Exit::Bug, "BUG", message));
+        return Err(Failure::new(Exit::Bug, FailureCode::Bug, message));
     }
     Ok(())
 }

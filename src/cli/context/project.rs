@@ -11,7 +11,7 @@ use super::cluster::{Cluster, user_dirs};
 use super::full_disk::{FullDisk, find_full_disk};
 use super::target::Target;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 
 /// An error shows this many characters of a line.
 const SHOWN_CHARS: usize = 120;
@@ -103,14 +103,14 @@ fn setup_failure(error: SetupError, target: &Target) -> Failure {
         SetupError::Registry(error) => error.into(),
         SetupError::Request { action, source } => target.admin_failure(action, source),
         SetupError::NoTopic(name) => target.no_topic(&name),
-        SetupError::Locked => {
-            Failure::new(Exit::Locked, "LOCKED", message).hint("wait for that command, or stop it")
-        }
+        SetupError::Locked => Failure::new(Exit::Locked, FailureCode::Locked, message)
+            .hint("wait for that command, or stop it"),
         SetupError::RegistryOff => {
             Failure::usage(message).hint("start the cluster with --schema-registry")
         }
         SetupError::AutoCreated => {
-            Failure::new(Exit::Precondition, "PRECONDITION", message).hint("close your clients")
+            Failure::new(Exit::Precondition, FailureCode::Precondition, message)
+                .hint("close your clients")
         }
         SetupError::IncompleteReset(cause) => setup_failure(*cause, target)
             .fact("the old topics are deleted")
@@ -129,7 +129,7 @@ impl From<ProjectError> for Failure {
             ProjectError::OtherProject { owner, path, .. } => {
                 let hint = "change or remove `name` in this file, \
                             and leave out --cluster and CHRONIK_CLUSTER";
-                Self::new(Exit::Precondition, "PRECONDITION", message)
+                Self::new(Exit::Precondition, FailureCode::Precondition, message)
                     .fact(format!("its file: {}", owner.display()))
                     .fact(format!("this file: {}", path.display()))
                     .hint(hint)

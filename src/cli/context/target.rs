@@ -17,7 +17,7 @@ use chronik_supervisor::find;
 
 use super::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::first_few;
 
@@ -166,16 +166,20 @@ impl Target {
     /// the plain "not running" error instead.
     pub(crate) fn no_response_error(&self, call_errors: &[CallError]) -> Failure {
         let Some(cluster) = &self.cluster else {
-            let failure = Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
-                .hint("check the addresses in --bootstrap, and that the brokers run");
+            let failure = Failure::new(
+                Exit::NoCluster,
+                FailureCode::NotRunning,
+                "no broker answers",
+            )
+            .hint("check the addresses in --bootstrap, and that the brokers run");
             return with_facts(failure, call_errors);
         };
         if self.is_stopped() {
             return cluster.not_running();
         }
         let message = format!("no broker of cluster {:?} answers", cluster.name.as_str());
-        let failure =
-            Failure::new(Exit::NoCluster, "NOT_RUNNING", message).hint(self.status_hint());
+        let failure = Failure::new(Exit::NoCluster, FailureCode::NotRunning, message)
+            .hint(self.status_hint());
         with_facts(failure, call_errors).hint(self.start_hint(call_errors))
     }
 
@@ -200,21 +204,24 @@ impl Target {
     /// Converts a failed broker request into a CLI error with the message "cannot {action}", and a hint if one applies.
     pub(crate) fn request_failure(&self, action: &str, error: &CallError) -> Failure {
         let (code, hint) = match error.code().map(|code| code.0) {
-            Some(3) => ("NO_TOPIC", Some(self.command_line("topic list"))),
-            Some(36) => ("TOPIC_EXISTS", Some(self.command_line("topic list"))),
+            Some(3) => (FailureCode::NoTopic, Some(self.command_line("topic list"))),
+            Some(36) => (
+                FailureCode::TopicExists,
+                Some(self.command_line("topic list")),
+            ),
             // The request is invalid: topic name, partitions, replicas or configuration.
             Some(17 | 37 | 38 | 40) => {
                 let help = "--help shows the options of the command";
-                ("REFUSED", Some(help.to_owned()))
+                (FailureCode::Refused, Some(help.to_owned()))
             }
             // Not retriable, so there is no hint besides the broker's message.
-            Some(_) if !error.is_retriable() => ("REFUSED", None),
-            Some(_) => ("REFUSED", Some(self.status_hint())),
+            Some(_) if !error.is_retriable() => (FailureCode::Refused, None),
+            Some(_) => (FailureCode::Refused, Some(self.status_hint())),
             None if matches!(error, CallError::Client(ClientError::Malformed { .. })) => {
                 let cap = "if the broker cannot parse this version, lower it in [max_versions] of its engine file";
-                ("NO_ANSWER", Some(cap.to_owned()))
+                (FailureCode::NoAnswer, Some(cap.to_owned()))
             }
-            None => ("NO_ANSWER", Some(self.status_hint())),
+            None => (FailureCode::NoAnswer, Some(self.status_hint())),
         };
         let failure = Failure::new(Exit::Precondition, code, format!("cannot {action}"))
             .fact(format!("caused by: {error}"));
@@ -224,7 +231,7 @@ impl Target {
     /// Builds the error for a missing topic, with hints on how to create and list topics.
     pub(crate) fn no_topic(&self, topic: &str) -> Failure {
         let message = format!("there is no topic {topic:?}");
-        Failure::new(Exit::Precondition, "NO_TOPIC", message)
+        Failure::new(Exit::Precondition, FailureCode::NoTopic, message)
             .hint(self.command_line(&format!("topic create {topic}")))
             .hint(self.command_line("topic list"))
     }
@@ -237,7 +244,7 @@ impl Target {
         result: Result<T, Failure>,
     ) -> Result<T, Failure> {
         let mut failure = match result {
-            Err(failure) if failure.code == "NO_TOPIC" => failure,
+            Err(failure) if failure.code == FailureCode::NoTopic => failure,
             other => return other,
         };
         if let Ok((admin, _)) = bootstrap::connect_any(&self.brokers, ANSWER_TIMEOUT).await
@@ -275,7 +282,7 @@ impl Target {
 
     /// Builds the error for a missing partition of `topic`, with a hint to run `topic describe`.
     pub(crate) fn no_partition(&self, topic: &str, message: String) -> Failure {
-        Failure::new(Exit::Precondition, "NO_PARTITION", message)
+        Failure::new(Exit::Precondition, FailureCode::NoPartition, message)
             .hint(self.command_line(&format!("topic describe {topic}")))
     }
 
@@ -335,7 +342,7 @@ impl From<RegistryCallError> for Failure {
         };
         Self::new(
             Exit::Precondition,
-            "REFUSED",
+            FailureCode::Refused,
             "a request to the Schema Registry failed",
         )
         .fact(format!("caused by: {error}"))

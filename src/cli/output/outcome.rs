@@ -5,6 +5,7 @@
 
 use chronik_report::Conclusion;
 use chronik_supervisor::TerminationSignals;
+use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -54,17 +55,57 @@ impl Exit {
     }
 }
 
+/// The field `error.code` of the JSON output, in capitals: `NO_TOPIC`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum FailureCode {
+    AlreadyRunning,
+    ApplicationFailed,
+    BadHistory,
+    Bug,
+    ExpectedLoss,
+    FaultCommand,
+    FileExists,
+    GroupNotEmpty,
+    Interrupted,
+    LawBroken,
+    Locked,
+    NodeDied,
+    NotDelivered,
+    NotReady,
+    NotRunning,
+    NoAnswer,
+    NoCluster,
+    NoGroup,
+    NoHistory,
+    NoPartition,
+    NoSchema,
+    NoTopic,
+    PortTaken,
+    Precondition,
+    Query,
+    Refused,
+    RegistryOff,
+    ScenarioFailed,
+    SearchOff,
+    ServiceNotReady,
+    SetupFailed,
+    /// A write to a closed pipe, such as `| head`. `render` prints no message for it.
+    StdoutClosed,
+    System,
+    TopicExists,
+    Unknown,
+    Usage,
+}
+
 /// The exit code and the error code of a test with this conclusion. `None` for a pass. Each command has its own error code
 /// for a failed check.
-pub(crate) fn error_of(
-    conclusion: Conclusion,
-    failed: &'static str,
-) -> Option<(Exit, &'static str)> {
+pub(crate) fn error_of(conclusion: Conclusion, failed: FailureCode) -> Option<(Exit, FailureCode)> {
     Some(match conclusion {
         Conclusion::Pass => return None,
-        Conclusion::Unknown => (Exit::Unknown, "UNKNOWN"),
-        Conclusion::Interrupted => (Exit::Interrupted, "INTERRUPTED"),
-        Conclusion::ExpectedLoss => (Exit::Failed, "EXPECTED_LOSS"),
+        Conclusion::Unknown => (Exit::Unknown, FailureCode::Unknown),
+        Conclusion::Interrupted => (Exit::Interrupted, FailureCode::Interrupted),
+        Conclusion::ExpectedLoss => (Exit::Failed, FailureCode::ExpectedLoss),
         Conclusion::Fail => (Exit::Failed, failed),
     })
 }
@@ -151,8 +192,7 @@ impl Outcome {
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub exit: Exit,
-    /// The error code in capitals, `error.code` in the JSON output.
-    pub code: &'static str,
+    pub code: FailureCode,
     /// What failed, in one line.
     pub message: String,
     /// Details, one per line ("last status: ...", "caused by: ...").
@@ -166,11 +206,8 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// Error code of a write to a closed pipe, such as `| head`. `render` prints no message for it.
-    pub(crate) const STDOUT_CLOSED: &'static str = "STDOUT_CLOSED";
-
-    /// An error without details or hints. `code` is `error.code` in the JSON output, such as `NO_TOPIC`.
-    pub(crate) fn new(exit: Exit, code: &'static str, message: impl Into<String>) -> Self {
+    /// An error without details or hints.
+    pub(crate) fn new(exit: Exit, code: FailureCode, message: impl Into<String>) -> Self {
         Self {
             exit,
             code,
@@ -184,19 +221,19 @@ impl Failure {
 
     /// An error for invalid command-line arguments (exit code 2).
     pub(crate) fn usage(message: impl Into<String>) -> Self {
-        Self::new(Exit::Usage, "USAGE", message)
+        Self::new(Exit::Usage, FailureCode::Usage, message)
     }
 
     /// The error for a command that a signal such as Ctrl-C interrupted (exit code 130).
     pub(crate) fn interrupted() -> Self {
-        Self::new(Exit::Interrupted, "INTERRUPTED", "interrupted")
+        Self::new(Exit::Interrupted, FailureCode::Interrupted, "interrupted")
     }
 
     /// Converts an error from writing to stdout into a CLI failure. A closed pipe results in exit code 0 and no
     /// message.
     pub(crate) fn from_stdout_error(source: &std::io::Error) -> Self {
         if source.kind() == std::io::ErrorKind::BrokenPipe {
-            return Self::new(Exit::Ok, Self::STDOUT_CLOSED, source.to_string());
+            return Self::new(Exit::Ok, FailureCode::StdoutClosed, source.to_string());
         }
         Self::system("cannot write to stdout", source)
             .hint("free disk space, or redirect the output elsewhere")
@@ -204,7 +241,11 @@ impl Failure {
 
     /// The error for a failed call to the operating system, with the message `{action}: {source}`.
     pub(crate) fn system(action: impl std::fmt::Display, source: &std::io::Error) -> Self {
-        Self::new(Exit::Precondition, "SYSTEM", format!("{action}: {source}"))
+        Self::new(
+            Exit::Precondition,
+            FailureCode::System,
+            format!("{action}: {source}"),
+        )
     }
 
     /// Adds a line of detail below the message, such as `caused by: ...`.

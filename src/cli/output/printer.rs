@@ -1,6 +1,7 @@
 //! Prints the output of a command in the chosen format, verbosity and style.
 //!
-//! [`Printer::line`] prints data on stdout; `say`, `detail` and `warn` print messages on stderr.
+//! [`Printer::line`] prints data on stdout; [`Printer::print_progress`], [`Printer::print_verbose`] and
+//! [`Printer::warn`] print messages on stderr.
 //! With `--json`, stdout gets one JSON object at the end, and `line` prints nothing.
 
 use std::io::Write;
@@ -104,12 +105,11 @@ impl Printer {
         }
     }
 
-    /// Prints a warning or an error, also with `--quiet`.
+    /// Prints a warning or an error on stderr, also with `--quiet`.
     #[expect(
         clippy::unused_self,
         reason = "commands print only through the printer"
     )]
-    /// Prints a line on stderr, even with `--quiet`.
     pub(crate) fn warn(&self, line: impl AsRef<str>) {
         print_error(line.as_ref());
     }

@@ -172,16 +172,16 @@ impl GroupConsumer {
 
     /// Asks the brokers in turn for the group's coordinator.
     async fn seek(&mut self) -> Result<Option<MembershipError>, GroupError> {
-        let MembershipState::Seeking(who) = &self.state else {
+        let MembershipState::Seeking(membership) = &self.state else {
             return Ok(None);
         };
-        let who = who.clone();
+        let membership = membership.clone();
         let asked = self.settings.bootstrap[self.turn % self.settings.bootstrap.len()].clone();
         if self.turn > 0 {
             sleep(RETRY_PAUSE).await;
         }
         self.turn += 1;
-        match Member::connect(&asked, &self.settings.group, who, TIMEOUTS).await {
+        match Member::connect(&asked, &self.settings.group, membership, TIMEOUTS).await {
             Ok(member) => {
                 self.state = MembershipState::Joining(Box::new(member));
                 Ok(None)
@@ -231,7 +231,7 @@ impl GroupConsumer {
                 Ok(reading.member)
             }
             MembershipState::Joining(member) => Ok(*member),
-            MembershipState::Seeking(who) => Err(who),
+            MembershipState::Seeking(membership) => Err(membership),
         };
         match &lost {
             MembershipError::Refused(source) => {
@@ -252,7 +252,7 @@ impl GroupConsumer {
             (MembershipError::Rejoin(_), Ok(member)) => MembershipState::Joining(Box::new(member)),
             // The member keeps its id at the next coordinator.
             (_, Ok(member)) => MembershipState::Seeking(member.membership().clone()),
-            (_, Err(who)) => MembershipState::Seeking(who),
+            (_, Err(membership)) => MembershipState::Seeking(membership),
         };
         Ok(lost)
     }

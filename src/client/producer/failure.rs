@@ -23,54 +23,58 @@ impl Producer {
     ///
     /// A failed batch is queued for a retry if possible, and abandoned otherwise. A failed connection is closed.
     pub(crate) fn handle_produce_result(&mut self, result: ProduceResult) {
-        let flight = (result.broker, result.generation);
-        match result.answer {
-            Ok(answer) => self.answered(flight, &result.batch_refs, &answer),
-            Err(error) => self.handle_connection_loss(flight, &result.batch_refs, &error),
+        let connection_id = (result.broker, result.generation);
+        match result.response {
+            Ok(response) => self.handle_response(result.broker, &result.batch_refs, &response),
+            Err(error) => self.handle_connection_loss(connection_id, &result.batch_refs, &error),
         }
     }
 
-    fn answered(
+    fn handle_response(
         &mut self,
-        flight: ConnectionId,
+        broker: NodeId,
         batch_refs: &[BatchRef],
-        answer: &ProduceResponse,
+        response: &ProduceResponse,
     ) {
         for batch_ref in batch_refs {
-            match result_of(answer, batch_ref.partition) {
-                Some(result) => self.judged(flight.0, *batch_ref, result),
-                None => self.unanswered(flight.0, *batch_ref),
+            match result_of(response, batch_ref.partition) {
+                Some(result) => self.handle_partition_response(broker, *batch_ref, result),
+                None => self.handle_missing_partition(broker, *batch_ref),
             }
         }
     }
 
-    fn judged(&mut self, broker: NodeId, batch_ref: BatchRef, result: &PartitionProduceResponse) {
+    fn handle_partition_response(
+        &mut self,
+        broker: NodeId,
+        batch_ref: BatchRef,
+        result: &PartitionProduceResponse,
+    ) {
         let offset = Some(result.base_offset).filter(|offset| *offset >= 0);
         match ErrorCode::of(result.error_code) {
-            None => self.acked(broker, batch_ref, offset),
-            Some(ErrorCode::DUPLICATE_SEQUENCE) => self.acked(broker, batch_ref, None),
+            None => self.ack_batch(broker, batch_ref, offset),
+            Some(ErrorCode::DUPLICATE_SEQUENCE) => self.ack_batch(broker, batch_ref, None),
             // Another leader would reject the batch too, so the producer does not look for one.
             Some(code) if code.is_too_large() => {
-                self.failed(batch_ref, AttemptError::Code(code));
+                self.fail_attempt(batch_ref, AttemptError::Code(code));
             }
             Some(code) => {
-                self.failed(batch_ref, AttemptError::Code(code));
+                self.fail_attempt(batch_ref, AttemptError::Code(code));
                 self.queues[batch_ref.partition as usize].forget_leader(broker, None);
             }
         }
     }
 
-    /// Handles a response that does not contain the partition.
-    fn unanswered(&mut self, broker: NodeId, batch_ref: BatchRef) {
+    fn handle_missing_partition(&mut self, broker: NodeId, batch_ref: BatchRef) {
         // The broker may or may not have appended the batch. UNKNOWN_SERVER_ERROR means the same.
-        self.failed(
+        self.fail_attempt(
             batch_ref,
             AttemptError::Code(ErrorCode::UNKNOWN_SERVER_ERROR),
         );
         self.queues[batch_ref.partition as usize].forget_leader(broker, None);
     }
 
-    fn acked(&mut self, broker: NodeId, batch_ref: BatchRef, base_offset: Option<i64>) {
+    fn ack_batch(&mut self, broker: NodeId, batch_ref: BatchRef, base_offset: Option<i64>) {
         let queue = &mut self.queues[batch_ref.partition as usize];
         let Some(batch) = queue.remove_in_flight(batch_ref.first) else {
             return;
@@ -96,20 +100,22 @@ impl Producer {
         let (broker, generation) = connection_id;
         self.brokers.disconnect(broker, generation);
         for batch_ref in batch_refs {
-            self.failed(*batch_ref, AttemptError::Client(error.clone()));
+            self.fail_attempt(*batch_ref, AttemptError::Client(error.clone()));
         }
-        self.leave(broker, error);
+        self.forget_broker(broker, error);
     }
 
-    fn failed(&mut self, batch_ref: BatchRef, error: AttemptError) {
+    /// Reports a failed attempt. Then splits the batch, queues it for a retry, or abandons it.
+    fn fail_attempt(&mut self, batch_ref: BatchRef, error: AttemptError) {
         let queue = &mut self.queues[batch_ref.partition as usize];
         let Some(batch) = queue.remove_in_flight(batch_ref.first) else {
             return;
         };
-        let young = batch.due_at.elapsed() < self.settings.give_up_after;
-        let allowed = young && !queue.producer_id_unusable();
-        let again = allowed && is_retriable(&error, queue.is_finished_before(batch_ref.first));
-        let halves = (allowed && is_too_large(&error)).then(|| batch.halves());
+        let has_time_left = batch.due_at.elapsed() < self.settings.give_up_after;
+        let may_resend = has_time_left && !queue.producer_id_unusable();
+        let should_retry =
+            may_resend && is_retriable(&error, queue.is_finished_before(batch_ref.first));
+        let halves = (may_resend && is_too_large(&error)).then(|| batch.halves());
         self.events.push_back(ProducerEvent::Failed(Failed {
             range: record_range(batch_ref.partition, &batch),
             bytes: batch.bytes.len(),
@@ -122,18 +128,18 @@ impl Producer {
             for half in halves {
                 queue.requeue(half);
             }
-        } else if again {
+        } else if should_retry {
             queue.requeue(batch);
         } else {
-            self.give_up(batch_ref.partition, batch);
+            self.abandon_from(batch_ref.partition, batch);
         }
     }
 
-    /// Gives up a batch and all later ones that are not in flight.
-    fn give_up(&mut self, partition: u32, batch: SealedBatch) {
+    /// Abandons a batch and all later ones that are not in flight.
+    fn abandon_from(&mut self, partition: u32, batch: SealedBatch) {
         let later = self.queues[partition as usize].abandon_waiting_batches();
         for batch in std::iter::once(batch).chain(later) {
-            self.gave_up(partition, &batch);
+            self.report_abandoned(partition, &batch);
         }
     }
 
@@ -152,22 +158,22 @@ impl Producer {
             }
             Err(error) => {
                 self.brokers.record_connect_result(broker, generation, None);
-                self.leave(broker, &error);
+                self.forget_broker(broker, &error);
                 self.record_unreachable(addr, error.into());
             }
         }
     }
 
     /// Marks the leader as unknown for all partitions that this broker led.
-    fn leave(&mut self, broker: NodeId, error: &ClientError) {
+    fn forget_broker(&mut self, broker: NodeId, error: &ClientError) {
         let now = Instant::now();
-        let silent = match error {
+        let silent_until = match error {
             ClientError::Timeout { after, .. } => Some(now + *after),
             _ => None,
         };
         self.brokers.record_failure(broker, now);
         for queue in &mut self.queues {
-            queue.forget_leader(broker, silent);
+            queue.forget_leader(broker, silent_until);
         }
     }
 
@@ -188,12 +194,12 @@ impl Producer {
                 continue;
             }
             for batch in queue.expire(due_at) {
-                self.gave_up(partition, &batch);
+                self.report_abandoned(partition, &batch);
             }
         }
     }
 
-    fn gave_up(&mut self, partition: u32, batch: &SealedBatch) {
+    fn report_abandoned(&mut self, partition: u32, batch: &SealedBatch) {
         self.unacked -= batch.weight;
         self.events
             .push_back(ProducerEvent::GaveUp(record_range(partition, batch)));
@@ -222,8 +228,8 @@ fn is_too_large(error: &AttemptError) -> bool {
     matches!(error, AttemptError::Code(code) if code.is_too_large())
 }
 
-fn result_of(answer: &ProduceResponse, partition: u32) -> Option<&PartitionProduceResponse> {
-    answer
+fn result_of(response: &ProduceResponse, partition: u32) -> Option<&PartitionProduceResponse> {
+    response
         .responses
         .iter()
         .flat_map(|topic| &topic.partition_responses)

@@ -103,8 +103,10 @@ impl Producer {
         }
         let mut closest = None;
         loop {
-            let error = match ask(&settings, &mut brokers).await {
-                Ok((view, identity)) => return Self::over(settings, brokers, &view, identity),
+            let error = match request_topic_and_id(&settings, &mut brokers).await {
+                Ok((view, identity)) => {
+                    return Self::from_metadata(settings, brokers, &view, identity);
+                }
                 Err(error @ OpenError::NoTopic(_)) => return Err(error),
                 Err(error) => error,
             };
@@ -120,13 +122,13 @@ impl Producer {
         }
     }
 
-    fn over(
+    fn from_metadata(
         settings: ProducerSettings,
         brokers: Brokers,
         view: &ClusterView,
         identity: Option<ProducerIdentity>,
     ) -> Result<Self, OpenError> {
-        let topic = whole(view, &settings)?;
+        let topic = find_topic(view, &settings)?;
         let queue = |_| {
             identity.map_or_else(
                 PartitionQueue::non_idempotent,
@@ -203,7 +205,7 @@ impl Producer {
             // Before sending, return all results that have arrived. The caller may then push more
             // records, which fit into the same requests as those that are queued now.
             if let Some(Some(done)) = self.work.next().now_or_never() {
-                self.take_in(done);
+                self.handle_outcome(done);
                 continue;
             }
             self.flush();
@@ -211,7 +213,7 @@ impl Producer {
                 continue;
             }
             let done = self.work.next().await?;
-            self.take_in(done);
+            self.handle_outcome(done);
         }
     }
 
@@ -229,7 +231,7 @@ impl Producer {
             }
         }
         self.start_refresh(now);
-        self.start_identify(now);
+        self.start_producer_id_request(now);
     }
 
     fn send_all(&mut self, broker: NodeId) {
@@ -256,22 +258,26 @@ impl Producer {
         if !connection.has_room() {
             return false;
         }
-        let (batch_refs, batches) = load(&mut self.queues, broker);
+        let (batch_refs, batches) = take_batches(&mut self.queues, broker);
         if batch_refs.is_empty() {
             return false;
         }
         let topic = &self.settings.topic;
         let timeout = self.settings.attempt_timeout;
         let request = produce_request(topic, batches, self.settings.acks, timeout);
-        let flight = (broker, generation);
+        let connection_id = (broker, generation);
         match connection.try_send(request) {
             Ok(response) => {
-                self.work
-                    .push(work::await_response(flight, batch_refs, response, timeout));
+                self.work.push(work::await_response(
+                    connection_id,
+                    batch_refs,
+                    response,
+                    timeout,
+                ));
                 true
             }
             Err(error) => {
-                self.handle_connection_loss(flight, &batch_refs, &error);
+                self.handle_connection_loss(connection_id, &batch_refs, &error);
                 false
             }
         }
@@ -295,7 +301,7 @@ impl Producer {
         ));
     }
 
-    fn start_identify(&mut self, now: Instant) {
+    fn start_producer_id_request(&mut self, now: Instant) {
         let wanted = self
             .queues
             .iter_mut()
@@ -309,7 +315,7 @@ impl Producer {
         self.work.push(work::request_producer_id(addr, after));
     }
 
-    fn take_in(&mut self, done: WorkOutcome) {
+    fn handle_outcome(&mut self, done: WorkOutcome) {
         match done {
             WorkOutcome::Completed(landed) => self.handle_produce_result(landed),
             WorkOutcome::Dialed {
@@ -328,14 +334,14 @@ impl Producer {
             WorkOutcome::Identified { addr, identity } => {
                 self.identifying = false;
                 match identity {
-                    Ok(identity) => self.identified(identity),
+                    Ok(identity) => self.set_producer_id(identity),
                     Err(error) => self.record_unreachable(addr, error),
                 }
             }
         }
     }
 
-    fn identified(&mut self, identity: ProducerIdentity) {
+    fn set_producer_id(&mut self, identity: ProducerIdentity) {
         // Sequence numbers are counted per partition, so all partitions can share the id.
         for queue in &mut self.queues {
             if queue.needs_producer_id() {
@@ -368,7 +374,10 @@ impl Producer {
 }
 
 /// Takes the batches for the next request to a broker.
-fn load(queues: &mut [PartitionQueue], broker: NodeId) -> (Vec<BatchRef>, Vec<(u32, Bytes)>) {
+fn take_batches(
+    queues: &mut [PartitionQueue],
+    broker: NodeId,
+) -> (Vec<BatchRef>, Vec<(u32, Bytes)>) {
     let mut batch_refs = Vec::new();
     let mut batches = Vec::new();
     for (partition, queue) in (0..).zip(queues) {
@@ -387,23 +396,23 @@ fn load(queues: &mut [PartitionQueue], broker: NodeId) -> (Vec<BatchRef>, Vec<(u
     (batch_refs, batches)
 }
 
-fn whole<'a>(
+fn find_topic<'a>(
     view: &'a ClusterView,
     settings: &ProducerSettings,
 ) -> Result<&'a TopicView, OpenError> {
     view.topic(&settings.topic)
-        .filter(|topic| is_whole(topic))
+        .filter(|topic| has_all_partitions(topic))
         .ok_or_else(|| OpenError::NoTopic(settings.topic.clone()))
 }
 
 /// Whether the partitions are numbered from 0 without a gap.
-fn is_whole(topic: &TopicView) -> bool {
+fn has_all_partitions(topic: &TopicView) -> bool {
     let indexes = topic.partitions.iter().map(|partition| partition.index);
     !topic.partitions.is_empty() && indexes.eq(0..topic.partitions.len() as u32)
 }
 
 /// Asks the next broker for the topic and, if idempotence is on, for a producer id.
-async fn ask(
+async fn request_topic_and_id(
     settings: &ProducerSettings,
     brokers: &mut Brokers,
 ) -> Result<(ClusterView, Option<ProducerIdentity>), OpenError> {
@@ -425,9 +434,9 @@ async fn ask(
         .await
         .map_err(OpenError::Unreachable)?;
     if view.controller.is_none() {
-        return Err(cut_off(addr));
+        return Err(no_controller(addr));
     }
-    whole(&view, settings)?;
+    find_topic(&view, settings)?;
     let identity = match settings.idempotence {
         Idempotence::On => {
             let identity = work::init_producer_id(admin.broker(), timeout).await;
@@ -440,7 +449,7 @@ async fn ask(
 
 /// The error for a broker that knows no controller. Such a broker may not know the topic and cannot
 /// assign producer ids.
-fn cut_off(addr: SocketAddr) -> OpenError {
+fn no_controller(addr: SocketAddr) -> OpenError {
     OpenError::NoIdentity(CallError::Broker {
         addr,
         code: ErrorCode::LEADER_NOT_AVAILABLE,

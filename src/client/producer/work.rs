@@ -35,7 +35,7 @@ pub(crate) struct ProduceResult {
     pub broker: NodeId,
     pub generation: u64,
     pub batch_refs: Vec<BatchRef>,
-    pub answer: Result<ProduceResponse, ClientError>,
+    pub response: Result<ProduceResponse, ClientError>,
 }
 
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub(super) fn await_response(
             broker,
             generation,
             batch_refs,
-            answer: response.wait(timeout).await,
+            response: response.wait(timeout).await,
         })
     })
 }

@@ -118,15 +118,14 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Binds the Raft port, connects to every peer and starts the failure detector.
+    /// Listens on the Raft port, connects to all peers and starts the failure detector. `handler` serves the peers'
+    /// requests. `boot` identifies this run of the node process, so that peers can detect a restart.
+    ///
+    /// Fails if the port cannot be bound or the ping thread cannot start.
     #[expect(
         clippy::unused_async,
         reason = "it needs a runtime to run in, and says so"
     )]
-    /// Listens on the Raft port and starts connecting to all peers. `handler` serves the peers' requests. `boot`
-    /// identifies this run of the node process, so that peers can detect a restart.
-    ///
-    /// Fails if the port cannot be bound or the ping thread cannot start.
     pub(crate) async fn start(
         spec: &NodeSpec,
         boot: BootId,

@@ -28,7 +28,7 @@ use crate::workload::Brokers;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// An error shows this many bytes of a command's stderr.
-const SHOWN: usize = 1024;
+const MAX_STDERR_BYTES: usize = 1024;
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,8 +49,8 @@ fn default_timeout() -> Duration {
 
 pub struct FaultCommands {
     file: CommandFile,
-    temp: PathBuf,
-    show: Box<dyn Fn(&str) + Send + Sync>,
+    output_dir: PathBuf,
+    on_command: Box<dyn Fn(&str) + Send + Sync>,
 }
 
 impl fmt::Debug for FaultCommands {
@@ -83,19 +83,19 @@ impl FaultCommands {
         let on_command = Box::new(on_command);
         Ok(Self {
             file,
-            temp: output_dir,
-            show: on_command,
+            output_dir,
+            on_command,
         })
     }
 
     /// Checks that the user configured two commands for the fault `kind`: one to inject it and one to undo it. Returns
     /// an error message if either is missing, and `None` otherwise.
     pub(crate) fn missing_command_error(&self, kind: FaultKind) -> Option<&'static str> {
-        self.pair(kind).err()
+        self.fault_and_undo(kind).err()
     }
 
     /// The command of a fault, and its undo.
-    fn pair(&self, kind: FaultKind) -> Result<(&Template, &Template), &'static str> {
+    fn fault_and_undo(&self, kind: FaultKind) -> Result<(&Template, &Template), &'static str> {
         let file = &self.file;
         let (fault, undo, why) = match kind {
             FaultKind::Kill => (
@@ -119,22 +119,22 @@ impl FaultCommands {
     }
 
     async fn run(&self, command: &str) -> Result<(), ScenarioError> {
-        (self.show)(command);
+        (self.on_command)(command);
         self.execute(command)
             .await
-            .map_err(|error| failed(command, &error))
+            .map_err(|error| command_error(command, &error))
     }
 
     /// stderr is a file, because a broker that the command starts would keep a pipe open.
     async fn execute(&self, command: &str) -> io::Result<()> {
-        let stderr = unnamed_file(&self.temp)?;
+        let stderr = unnamed_file(&self.output_dir)?;
         let limit = self.file.timeout;
         let how = match timeout(limit, run_shell_command(command, stderr.try_clone()?)).await {
             Ok(Ok(status)) if status.success() => return Ok(()),
             Ok(status) => status?.to_string(),
             Err(_elapsed) => format!("it did not end within {}", show_duration(limit)),
         };
-        let mut printed = [0; SHOWN];
+        let mut printed = [0; MAX_STDERR_BYTES];
         let length = stderr.read_at(&mut printed, 0)?;
         Err(io::Error::other(
             match String::from_utf8_lossy(&printed[..length]).trim() {
@@ -145,7 +145,7 @@ impl FaultCommands {
     }
 }
 
-fn failed(command: &str, error: &impl ToString) -> ScenarioError {
+fn command_error(command: &str, error: &impl ToString) -> ScenarioError {
     ScenarioError::Command {
         command: command.to_owned(),
         why: error.to_string(),
@@ -210,8 +210,8 @@ impl RemoteNodes {
     ) -> Result<String, ScenarioError> {
         let [command, undo] = self.filled(kind, node)?;
         let limit = self.commands.file.timeout;
-        let watcher =
-            ExitWatcher::with_cleanup(&undo, limit).map_err(|error| failed(&undo, &error))?;
+        let watcher = ExitWatcher::with_cleanup(&undo, limit)
+            .map_err(|error| command_error(&undo, &error))?;
         self.watchers.lock().await.insert(node, watcher);
         self.commands.run(&command).await?;
         let proof = poll_until("it has an effect", limit, async || {
@@ -220,7 +220,7 @@ impl RemoteNodes {
                 Err(error) => Ok(format!("{node} does not answer: {error}")),
             }
         });
-        proof.await.map_err(|error| failed(&command, &error))
+        proof.await.map_err(|error| command_error(&command, &error))
     }
 
     /// Ends a fault of the given `kind` on all `nodes` concurrently. For each node, runs the undo command that the user
@@ -256,7 +256,7 @@ impl RemoteNodes {
 
     /// The command of a fault and its undo, for one node.
     fn filled(&self, kind: FaultKind, node: NodeId) -> Result<[String; 2], ScenarioError> {
-        let pair = self.commands.pair(kind);
+        let pair = self.commands.fault_and_undo(kind);
         let (fault, undo) = pair.map_err(|why| ScenarioError::Unsupported(why.to_owned()))?;
         let value = |name: &str| match name {
             "host" => self.brokers[&node].socket.ip().to_string(),

@@ -40,7 +40,7 @@ pub enum Injector {
 pub struct Nemesis {
     injector: Injector,
     context: RunContext,
-    lasting: Option<Duration>,
+    max_fault_duration: Option<Duration>,
     active: BTreeMap<FaultNumber, BegunFault>,
 }
 
@@ -78,7 +78,7 @@ impl Nemesis {
         Self {
             injector,
             context: context.clone(),
-            lasting: max_fault_duration,
+            max_fault_duration,
             active: BTreeMap::new(),
         }
     }
@@ -113,7 +113,10 @@ impl Nemesis {
         self.active
             .entry(number)
             .and_modify(|active| active.fault = Some(fault.clone()));
-        let injected = self.handle()?.inject(fault.clone(), self.lasting).await?;
+        let injected = self
+            .handle()?
+            .inject(fault.clone(), self.max_fault_duration)
+            .await?;
         self.active
             .entry(number)
             .and_modify(|active| active.id = Some(injected.id));
@@ -164,7 +167,7 @@ impl Nemesis {
             .apply_action(
                 fault.action(),
                 Selector::Nodes(nodes.to_vec()),
-                self.lasting,
+                self.max_fault_duration,
             )
             .await?;
         let proofs: Vec<String> = acted
@@ -255,7 +258,7 @@ impl Nemesis {
             number,
             String::from("the relays have applied it to all of its requests"),
         );
-        self.ended(number, self.context.recorder.now());
+        self.record_end(number, self.context.recorder.now());
         Ok(())
     }
 
@@ -266,7 +269,7 @@ impl Nemesis {
         };
         let at = self.context.recorder.now();
         self.revert(&active).await?;
-        self.ended(number, at);
+        self.record_end(number, at);
         let mut healed = active.began.edges;
         healed.retain(|edge| !self.active.values().any(|other| other.touches(*edge)));
         self.links_answer(&healed, "healed links carry bytes").await
@@ -287,7 +290,7 @@ impl Nemesis {
             reverted = self.revert(&active) => reverted?,
             running = self.running(&active.began.nodes), if starts => running?,
         }
-        self.ended(number, at);
+        self.record_end(number, at);
         Ok(())
     }
 
@@ -384,7 +387,7 @@ impl Nemesis {
         recorder.record(Event::FaultProven(FaultProven { at, fault, proof }));
     }
 
-    fn ended(&mut self, fault: FaultNumber, at: Micros) {
+    fn record_end(&mut self, fault: FaultNumber, at: Micros) {
         self.active.remove(&fault);
         self.context
             .recorder

@@ -18,7 +18,7 @@ const WAITS: [i16; 2] = [
 #[derive(Debug)]
 pub(super) struct CoordinatorClient {
     context: RunContext,
-    of: CoordinatorOf,
+    key_type: CoordinatorOf,
     key: Arc<str>,
     connected: Option<(NodeId, Connection)>,
     attempts: usize,
@@ -41,7 +41,7 @@ impl CoordinatorClient {
     pub(super) fn new(context: &RunContext, key_type: CoordinatorOf, key: Arc<str>) -> Self {
         Self {
             context: context.clone(),
-            of: key_type,
+            key_type,
             key,
             connected: None,
             attempts: 0,
@@ -105,7 +105,7 @@ impl CoordinatorClient {
             let brokers = &self.context.brokers;
             let next = brokers.values().nth(self.attempts % brokers.len());
             let admin = Admin::connect(next.expect("a cluster has a broker"), timeout).await?;
-            let found = admin.find_coordinator(self.of, &self.key).await?;
+            let found = admin.find_coordinator(self.key_type, &self.key).await?;
             let connection = Connection::open(&found.addr, timeout).await?;
             self.connected = Some((found.node, connection));
         }

@@ -59,7 +59,7 @@ pub(super) enum NextStep {
 #[derive(Debug)]
 pub(super) struct Window {
     batches: VecDeque<Batch>,
-    most: usize,
+    max_in_flight: usize,
     probing: bool,
     failed: bool,
     /// How often the oldest pending batch was rejected with a sequence error.
@@ -75,7 +75,7 @@ impl Window {
     pub(super) fn new(max_in_flight: usize) -> Self {
         Self {
             batches: VecDeque::new(),
-            most: max_in_flight,
+            max_in_flight,
             probing: false,
             failed: false,
             sequence_errors: 0,
@@ -102,7 +102,7 @@ impl Window {
     /// Whether the producer may create and send a new batch. False while the maximum number of batches is pending, and
     /// while the producer recovers from a failed request.
     pub(super) fn has_room(&self) -> bool {
-        !self.probing && !self.failed && self.batches.len() < self.most
+        !self.probing && !self.failed && self.batches.len() < self.max_in_flight
     }
 
     /// Queues a batch for sending. The caller checks [`Self::has_room`] first.

@@ -37,26 +37,6 @@ pub enum ControlErrorCode {
     Bug,
 }
 
-impl ControlErrorCode {
-    /// The code in the JSON output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Usage => "USAGE",
-            Self::NotReady => "NOT_READY",
-            Self::NodeDied => "NODE_DIED",
-            Self::PortTaken => "PORT_TAKEN",
-            Self::Precondition => "PRECONDITION",
-            Self::SetupFailed => "SETUP_FAILED",
-            Self::NoCluster => "NO_CLUSTER",
-            Self::NotRunning => "NOT_RUNNING",
-            Self::AlreadyRunning => "ALREADY_RUNNING",
-            Self::Locked => "LOCKED",
-            Self::Interrupted => "INTERRUPTED",
-            Self::Bug => "BUG",
-        }
-    }
-}
-
 /// A problem that a user can solve. `cli/output/advice.rs` says how.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Problem {

@@ -17,8 +17,8 @@ use super::error::{ControlError, ControlErrorCode, Problem};
 use super::event::StartPhase;
 use super::exit::LastErrors;
 use super::fault::{Fault, FaultId};
-use super::project::SetupStatus;
 use super::panic::Panic;
+use super::project::SetupStatus;
 
 /// A completed phase of the start.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]

@@ -46,6 +46,27 @@ fn the_long_help_of_every_command_includes_an_example_and_the_exit_codes() {
 }
 
 #[test]
+fn the_long_help_of_every_command_has_all_its_words_and_each_example_on_one_line() {
+    let root = Arguments::command();
+    let mut commands = vec![(String::new(), &root)];
+    while let Some((path, command)) = commands.pop() {
+        let nested = command.get_subcommands();
+        commands.extend(nested.map(|nested| (format!("{path} {}", nested.get_name()), nested)));
+        let source = command
+            .get_after_long_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let help = error_of(&format!("{path} --help"));
+        let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+        assert!(words(&help).ends_with(&words(&source)), "{help}");
+        let examples = source.split_once("\nExample").unwrap_or_default().1;
+        for example in examples.lines().skip(1) {
+            assert!(help.lines().any(|line| line == example), "{help}");
+        }
+    }
+}
+
+#[test]
 fn every_command_for_users_is_in_exactly_one_group() {
     let root = Arguments::command();
     let mut visible: Vec<&str> = root

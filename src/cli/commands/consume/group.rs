@@ -11,7 +11,7 @@ use chronik_client::group::{
 
 use super::sink::Sink;
 use super::{Args, Target, failure, report};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, termination_signals};
 use crate::cli::output::printer::Printer;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -140,13 +140,13 @@ fn refused(target: &Target, topic: &str, error: GroupError) -> Failure {
         GroupError::Consume(error) => failure(target, topic, error),
         GroupError::Refused { group, source } => {
             let message = format!("group {group:?} rejected this consumer");
-            Failure::new(Exit::Precondition, "REFUSED", message)
+            Failure::new(Exit::Precondition, FailureCode::Refused, message)
                 .fact(format!("caused by: {source}"))
                 .hint("its members may not support the range assignor: use another --group NAME")
         }
         GroupError::Stuck { group, source } => {
             let message = format!("cannot join group {group:?}");
-            Failure::new(Exit::NotReady, "NO_ANSWER", message)
+            Failure::new(Exit::NotReady, FailureCode::NoAnswer, message)
                 .fact(format!("caused by: {source}"))
                 .hint(target.status_hint())
         }

@@ -18,7 +18,7 @@ use sink::Sink;
 use crate::cli::context::log_position::LogPosition;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 
 /// Kafka's console consumer also starts at the end, but kcat and rpk do not.
@@ -211,8 +211,12 @@ async fn leaderless(args: &Args, target: &Target) -> Failure {
         let mut found = target.wait_for_leaderless(&args.topic).await;
         found.retain(|leaderless| is_read(leaderless.partition));
         if !found.is_empty() {
-            return Failure::new(Exit::NotReady, "NO_ANSWER", no_leader_message(&found))
-                .hint(target.replicas_down_hint());
+            return Failure::new(
+                Exit::NotReady,
+                FailureCode::NoAnswer,
+                no_leader_message(&found),
+            )
+            .hint(target.replicas_down_hint());
         }
     }
 }
@@ -271,13 +275,15 @@ fn failure(target: &Target, topic: &str, error: ConsumeError) -> Failure {
         ConsumeError::NoTopic(topic) => target.no_topic(&topic),
         ConsumeError::NoPartition { .. } => target.no_partition(topic, error.to_string()),
         ConsumeError::Stuck { .. } => {
-            Failure::new(Exit::NotReady, "NO_ANSWER", error.to_string()).hint(target.status_hint())
+            Failure::new(Exit::NotReady, FailureCode::NoAnswer, error.to_string())
+                .hint(target.status_hint())
         }
         // No broker returned the offsets in time: an outage. The next arm handles an unknown topic.
         ConsumeError::OffsetsUnknown { ref source, .. }
             if source.code() != Some(ErrorCode::UNKNOWN_TOPIC) =>
         {
-            Failure::new(Exit::NotReady, "NO_ANSWER", error.to_string()).hint(target.status_hint())
+            Failure::new(Exit::NotReady, FailureCode::NoAnswer, error.to_string())
+                .hint(target.status_hint())
         }
         ConsumeError::OffsetsUnknown {
             ref source,

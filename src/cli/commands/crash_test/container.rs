@@ -9,7 +9,7 @@ use chronik_supervisor::escape;
 use super::Args;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 
 /// `None` unless the command starts a container. Otherwise, this also asks for the listeners that the container needs.
@@ -103,7 +103,7 @@ impl From<ContainerError> for Failure {
             ContainerError::NotOneService
             | ContainerError::NoOverride
             | ContainerError::NoHost(_) => Self::usage(message),
-            _ => Self::new(Exit::Precondition, "PRECONDITION", message),
+            _ => Self::new(Exit::Precondition, FailureCode::Precondition, message),
         };
         failure.hint(hint(&error))
     }

@@ -9,7 +9,7 @@ use chronik_supervisor::escape;
 use chronik_supervisor::traffic::{IncidentKind, Traffic};
 
 use super::service_log::ServiceLog;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 
 /// An error shows this many of the last lines of the log.
 const OUTPUT_LINES: usize = 10;
@@ -29,11 +29,15 @@ pub(super) fn failure(error: CrashTestError, log: &ServiceLog, traffic: &Traffic
     };
     let Some(hint) = hint(&error, log) else {
         return with_refusals(
-            Failure::new(Exit::Unknown, "UNKNOWN", error.to_string()),
+            Failure::new(Exit::Unknown, FailureCode::Unknown, error.to_string()),
             traffic,
         );
     };
-    let failure = Failure::new(Exit::Precondition, "SERVICE_NOT_READY", error.to_string());
+    let failure = Failure::new(
+        Exit::Precondition,
+        FailureCode::ServiceNotReady,
+        error.to_string(),
+    );
     // A refusal is the likely cause, and the usual hint would then mislead.
     let failure = if traffic.refusals.is_empty() {
         failure.hint(hint)
@@ -56,7 +60,7 @@ fn with_refusals(failure: Failure, traffic: &Traffic) -> Failure {
 }
 
 fn still_connected(error: &CrashTestError) -> Failure {
-    Failure::new(Exit::Unknown, "UNKNOWN", error.to_string())
+    Failure::new(Exit::Unknown, FailureCode::Unknown, error.to_string())
         .hint("if your command starts the service elsewhere, the service still runs: stop it. Then test the service itself, or give `docker run` or `docker compose up SERVICE` directly, without a script or sudo")
         .hint("if another program uses the cluster, stop that; `docker compose up --no-deps SERVICE` starts no other service")
 }

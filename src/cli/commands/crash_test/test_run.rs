@@ -22,7 +22,7 @@ use crate::cli::commands::run;
 use crate::cli::context::cluster::Cluster;
 use crate::cli::context::launch;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{Exit, Failure, termination_signals};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode, termination_signals};
 use crate::cli::output::printer::Printer;
 
 /// The inputs of a test, which are checked before a cluster starts.
@@ -95,7 +95,7 @@ async fn test_on_new_cluster(
     let report = tokio::select! {
         report = Box::pin(test(printer, test_run)) => report,
         () = signals.next() => Err(Failure::interrupted()),
-        () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, "NOT_RUNNING", "the cluster has stopped")),
+        () = async { while launched.next().await.is_some() {} } => Err(Failure::new(Exit::NoCluster, FailureCode::NotRunning, "the cluster has stopped")),
     };
     for watchdog in watchdogs {
         if let Err(error) = watchdog.run_cleanup().await {

@@ -18,7 +18,7 @@ use serde_json::json;
 
 use super::dashboard;
 use crate::cli::output::advice::command;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 
 const MANIFEST: &str = ".chronik-dev-export.json";
 
@@ -117,9 +117,11 @@ fn refuse_foreign(path: &Path, text: &str, ours: Option<&u32>) -> Result<(), Fai
         return Ok(());
     }
     let message = format!("{} already exists", path.display());
-    Err(Failure::new(Exit::Precondition, "FILE_EXISTS", message)
-        .fact("chronik-dev did not write it, or it was changed since; nothing was written")
-        .hint("move it away, or choose another directory"))
+    Err(
+        Failure::new(Exit::Precondition, FailureCode::FileExists, message)
+            .fact("chronik-dev did not write it, or it was changed since; nothing was written")
+            .hint("move it away, or choose another directory"),
+    )
 }
 
 fn read(path: &Path) -> Result<Option<Vec<u8>>, Failure> {
@@ -197,7 +199,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(&path, "mine").unwrap();
             let failure = export(home.path(), 9092).unwrap_err();
-            assert_eq!(failure.code, "FILE_EXISTS");
+            assert_eq!(failure.code, FailureCode::FileExists);
             assert_eq!(fs::read_to_string(&path).unwrap(), "mine");
             let written = fs::read_dir(home.path()).unwrap().count();
             assert_eq!(written, 1, "nothing was written beside {name}");

@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Histogram {
     /// `(upper bound, cumulative count)`, both ascending.
-    cumulated: Vec<(f64, f64)>,
+    cumulative_buckets: Vec<(f64, f64)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,35 +22,44 @@ impl Histogram {
         cumulative_buckets.sort_by(|(one, _), (other, _)| one.total_cmp(other));
         let grows = cumulative_buckets.is_sorted_by(|(_, one), (_, other)| one <= other);
         let (last, _) = cumulative_buckets.last()?;
-        (grows && last.is_infinite()).then_some(Self {
-            cumulated: cumulative_buckets,
-        })
+        (grows && last.is_infinite()).then_some(Self { cumulative_buckets })
     }
 
     /// The number of observed values in all buckets together.
     pub(super) fn count(&self) -> f64 {
-        self.cumulated.last().map_or(0.0, |(_, count)| *count)
+        self.cumulative_buckets
+            .last()
+            .map_or(0.0, |(_, count)| *count)
     }
 
     /// Returns a histogram of only the observations made since `earlier`, an older reading of the same metric. Returns
     /// `None` if their bucket bounds differ or a count has decreased, as after a node restart.
     pub(super) fn since(&self, earlier: &Self) -> Option<Self> {
-        let pairs = self.cumulated.iter().zip(&earlier.cumulated);
+        let pairs = self
+            .cumulative_buckets
+            .iter()
+            .zip(&earlier.cumulative_buckets);
         let same = pairs
             .clone()
             .all(|(now, then)| now.0.total_cmp(&then.0).is_eq())
-            && self.cumulated.len() == earlier.cumulated.len();
+            && self.cumulative_buckets.len() == earlier.cumulative_buckets.len();
         let left = pairs.map(|(now, then)| (now.0, now.1 - then.1)).collect();
-        let left = Self { cumulated: left };
-        let first = left.cumulated.first().map_or(0.0, |(_, count)| *count);
+        let left = Self {
+            cumulative_buckets: left,
+        };
+        let first = left
+            .cumulative_buckets
+            .first()
+            .map_or(0.0, |(_, count)| *count);
         (same && first >= 0.0 && left.counts().iter().all(|count| *count >= 0.0)).then_some(left)
     }
 
     /// Returns the number of values in each bucket. Unlike the counts that Prometheus reports, these are not
     /// cumulative.
     pub(super) fn counts(&self) -> Vec<f64> {
-        let before = std::iter::once(0.0).chain(self.cumulated.iter().map(|(_, count)| *count));
-        self.cumulated
+        let before =
+            std::iter::once(0.0).chain(self.cumulative_buckets.iter().map(|(_, count)| *count));
+        self.cumulative_buckets
             .iter()
             .zip(before)
             .map(|((_, count), before)| count - before)
@@ -65,14 +74,14 @@ impl Histogram {
             return None;
         }
         let at = self
-            .cumulated
+            .cumulative_buckets
             .iter()
             .position(|(_, count)| *count >= rank && *count > 0.0)?;
         let (from, below) = match at.checked_sub(1) {
-            Some(before) => self.cumulated[before],
+            Some(before) => self.cumulative_buckets[before],
             None => (0.0, 0.0),
         };
-        let (to, upto) = self.cumulated[at];
+        let (to, upto) = self.cumulative_buckets[at];
         if to.is_infinite() {
             return Some(Quantile::MoreThan(from));
         }

@@ -26,7 +26,7 @@ pub(crate) use watch::NodeDigest;
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs};
 use crate::cli::context::duration::millis;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 
 /// The time of a measurement. For a longer one, `--export` configures Prometheus.
@@ -104,7 +104,7 @@ fn conclude(printer: &Printer, cluster: &Cluster, nodes: &[NodeDigest]) -> Comma
     });
     if nodes.iter().all(|node| node.figures.is_err()) {
         let message = format!("no node of cluster {name:?} answered on its metrics port");
-        let failure = Failure::new(Exit::NoCluster, "NO_ANSWER", message).with_data(data);
+        let failure = Failure::new(Exit::NoCluster, FailureCode::NoAnswer, message).with_data(data);
         let failure = failure
             .hint(cluster.command_line("status"))
             .hint(cluster.command_line("start all"));

@@ -26,7 +26,7 @@ use crate::cli::context::duration::millis;
 use crate::cli::context::full_disk::FullDisk;
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs, no_leader_message};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::format_count;
 
@@ -147,12 +147,12 @@ fn unopened(args: &Args, target: &Target, error: OpenError) -> Failure {
                 "no majority of the brokers answers: no record was sent to topic {:?}",
                 args.topic
             );
-            Failure::new(Exit::Failed, "NOT_DELIVERED", message)
+            Failure::new(Exit::Failed, FailureCode::NotDelivered, message)
                 .fact(format!("caused by: {source}"))
                 .hint(target.status_hint())
         }
         other @ OpenError::NoBootstrap => {
-            Failure::new(Exit::NoCluster, "NOT_RUNNING", other.to_string())
+            Failure::new(Exit::NoCluster, FailureCode::NotRunning, other.to_string())
                 .hint(target.status_hint())
         }
     }
@@ -423,12 +423,12 @@ impl ProduceRun {
         }
         if self.given_up > 0 || !self.leaderless.is_empty() {
             let lost = self.number - self.acked();
-            let of = self.number;
             let message = format!(
-                "{lost} of {of} records were not acked by topic {:?}",
-                args.topic
+                "{lost} of {} records were not acked by topic {:?}",
+                self.number, args.topic
             );
-            let failure = Failure::new(Exit::Failed, "NOT_DELIVERED", message).with_data(data);
+            let failure =
+                Failure::new(Exit::Failed, FailureCode::NotDelivered, message).with_data(data);
             if !self.leaderless.is_empty() {
                 let cause = no_leader_message(&self.leaderless);
                 return Err(failure

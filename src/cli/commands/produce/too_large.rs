@@ -1,7 +1,7 @@
 //! The error for a record that is too large.
 
 use super::MAX_BYTES;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 
 /// A record that is too large, so retries do not help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(super) enum TooLarge {
 
 impl TooLarge {
     pub(super) fn failure(self, topic: &str, limit: Option<&str>) -> Failure {
-        let refused = |message| Failure::new(Exit::Failed, "NOT_DELIVERED", message);
+        let refused = |message| Failure::new(Exit::Failed, FailureCode::NotDelivered, message);
         match self {
             Self::Line {
                 number,

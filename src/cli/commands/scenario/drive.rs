@@ -14,7 +14,7 @@ use super::bar::ProgressLine;
 use super::result_collector::{ResultCollector, timeline};
 use super::run_thread::RunThread;
 use crate::cli::output::advice::command;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, termination_signals};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, termination_signals};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::summary::header;
 
@@ -140,31 +140,39 @@ pub(super) fn to_failure(target: &Target, error: ScenarioError) -> Failure {
     match error {
         ScenarioError::Control(error) => error.into(),
         ScenarioError::Unsupported(why) => Failure::usage(why),
-        ScenarioError::Command { .. } => {
-            Failure::new(Exit::Precondition, "FAULT_COMMAND", error.to_string())
-                .hint("check that all brokers run, then try the command by hand")
-        }
-        ScenarioError::SearchOff => {
-            Failure::new(Exit::Precondition, "SEARCH_OFF", error.to_string())
-                .hint("chronik-dev scenario search-after-failover starts a cluster with search")
-        }
-        ScenarioError::Bootstrap(error) => {
-            Failure::new(Exit::NoCluster, "NOT_RUNNING", "no broker answers")
-                .fact(error.to_string())
-                .hint(no_broker_hint(target))
-        }
+        ScenarioError::Command { .. } => Failure::new(
+            Exit::Precondition,
+            FailureCode::FaultCommand,
+            error.to_string(),
+        )
+        .hint("check that all brokers run, then try the command by hand"),
+        ScenarioError::SearchOff => Failure::new(
+            Exit::Precondition,
+            FailureCode::SearchOff,
+            error.to_string(),
+        )
+        .hint("chronik-dev scenario search-after-failover starts a cluster with search"),
+        ScenarioError::Bootstrap(error) => Failure::new(
+            Exit::NoCluster,
+            FailureCode::NotRunning,
+            "no broker answers",
+        )
+        .fact(error.to_string())
+        .hint(no_broker_hint(target)),
         ScenarioError::Recording(RecordingError::Write(error)) => {
             Failure::system("cannot write the history", &error)
         }
         ScenarioError::SaveFiles(error) => {
             Failure::system("cannot save all files of the run", &error)
         }
-        ScenarioError::Recording(RecordingError::Event(error)) => {
-            Failure::new(Exit::Bug, "BUG", "the recorded history is inconsistent")
-                .fact(error.to_string())
-        }
+        ScenarioError::Recording(RecordingError::Event(error)) => Failure::new(
+            Exit::Bug,
+            FailureCode::Bug,
+            "the recorded history is inconsistent",
+        )
+        .fact(error.to_string()),
         other @ (ScenarioError::TimedOut(_) | ScenarioError::Call(_)) => {
-            Failure::new(Exit::Bug, "BUG", other.to_string())
+            Failure::new(Exit::Bug, FailureCode::Bug, other.to_string())
         }
     }
 }

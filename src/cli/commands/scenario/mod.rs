@@ -148,9 +148,9 @@ fn fault_commands(printer: Printer, file: &Path) -> Result<FaultCommands, Failur
     } else {
         ""
     };
-    let show =
+    let on_command =
         move |command: &str| printer.warn(printer.event_line(&format!("{erase}$ {command}")));
-    FaultCommands::parse(&text, user_dirs().temp, show).map_err(|error| {
+    FaultCommands::parse(&text, user_dirs().temp, on_command).map_err(|error| {
         Failure::usage(format!("{name}, {error}"))
             .hint(r#"a line looks like this: kill = "docker kill kafka-{id}""#)
     })

@@ -8,7 +8,7 @@ use chronik_scenarios::runner::{RunResult, Scenario};
 use serde_json::json;
 
 use super::arguments::Args;
-use crate::cli::output::outcome::{Exit, Failure, Outcome, error_of};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
@@ -131,7 +131,7 @@ fn failure_of(report: &Report) -> Option<Failure> {
     let conclusion = report.conclusion();
     // The worst result of all scenarios determines the exit code: 130, 1, 7 or 0, in this order. A
     // bug (70) has already ended the command with a [`Failure`].
-    let (exit, code) = error_of(conclusion, "SCENARIO_FAILED")?;
+    let (exit, code) = error_of(conclusion, FailureCode::ScenarioFailed)?;
     let reported = report
         .scenarios
         .iter()
@@ -196,8 +196,9 @@ mod tests {
 
     #[test]
     fn each_conclusion_has_its_exit_code() {
-        let code =
-            |conclusion| error_of(conclusion, "SCENARIO_FAILED").map(|(exit, _)| exit.code());
+        let code = |conclusion| {
+            error_of(conclusion, FailureCode::ScenarioFailed).map(|(exit, _)| exit.code())
+        };
         assert_eq!(code(Conclusion::Interrupted), Some(130));
         assert_eq!(code(Conclusion::Fail), Some(1));
         assert_eq!(code(Conclusion::Unknown), Some(7));

@@ -10,7 +10,7 @@ use super::bar::ProgressLine;
 use super::drive::to_failure;
 use super::result_collector::result_line;
 use crate::cli::context::runtime::block_on;
-use crate::cli::output::outcome::{Exit, Failure};
+use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 
 /// As much as a main thread has.
 const STACK_BYTES: usize = 8 << 20;
@@ -80,8 +80,9 @@ impl RunThread {
             self.show_progress(bar);
         };
         self.show_progress(bar);
-        let ran =
-            ended.map_err(|_| Failure::new(Exit::Bug, "BUG", format!("{title} panicked")))??;
+        let ran = ended.map_err(|_| {
+            Failure::new(Exit::Bug, FailureCode::Bug, format!("{title} panicked"))
+        })??;
         bar.print_above(&result_line(title, &ran.report));
         Ok(ran)
     }

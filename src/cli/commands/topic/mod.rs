@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::cli::context::runtime::block_on;
 use crate::cli::context::target::{Target, TargetArgs};
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::to_json;
 
@@ -256,7 +256,7 @@ async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
     if !is_allowed {
         return Err(Failure::new(
             Exit::Precondition,
-            "REFUSED",
+            FailureCode::Refused,
             format!("the cleanup policy of topic {name:?} does not allow deleting records"),
         )
         .hint(target.command_line(&format!(
@@ -347,7 +347,7 @@ async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
     if args.names.len() > 1 && !args.if_exists {
         for name in &args.names {
             let found = target.require_topic(name).await.map_err(|mut failure| {
-                if failure.code == "NO_TOPIC" {
+                if failure.code == FailureCode::NoTopic {
                     failure.hints = vec!["--if-exists skips missing topics".into()];
                 }
                 failure.fact("no topic was deleted")

@@ -33,7 +33,7 @@ chart of acks counts the committed records of all clients.
 
 Exit codes:
   0  quit; the cluster keeps running
-  2  no terminal; `status -w` works without one
+  2  no terminal; `status` works without one
   6  no such cluster, or not running
 
 Example:
@@ -58,7 +58,7 @@ pub(crate) fn require_terminal(printer: &Printer, cluster: &Cluster) -> Result<(
         return Ok(());
     }
     let message = "the dashboard needs a terminal that supports control codes";
-    Err(Failure::usage(message).hint(cluster.command_line("status -w")))
+    Err(Failure::usage(message).hint(cluster.command_line("status")))
 }
 
 /// Opens the terminal dashboard for a running cluster. Closing the dashboard does not stop the cluster. Fails if the

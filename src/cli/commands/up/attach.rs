@@ -17,7 +17,7 @@ use crate::cli::context::cluster::user_dirs;
 use crate::cli::context::duration::millis;
 use crate::cli::context::launch::{ReadyCluster, has_majority};
 use crate::cli::output::advice::{command, with_advice};
-use crate::cli::output::outcome::{CommandResult, Failure};
+use crate::cli::output::outcome::{CommandResult, Failure, FailureCode};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::tables;
 
@@ -88,7 +88,7 @@ async fn connect(request: &LaunchRequest) -> Result<ClusterHandle, ControlError>
 /// After NOT_RUNNING, `up` starts the cluster again. That must not undo a `down` that came after this `up`.
 fn as_interruption(failure: Failure, before: &ClusterStatus) -> Failure {
     let was_running = before.took_ms.is_some() && before.state != ClusterState::Stopping;
-    if !was_running || failure.code != ControlErrorCode::NotRunning.as_str() {
+    if !was_running || failure.code != FailureCode::NotRunning {
         return failure;
     }
     let message = format!("cluster {} was stopped before it was ready", before.cluster);

@@ -28,7 +28,7 @@ use crate::cli::context::cluster_options::ClusterOptions;
 use crate::cli::context::launch::{ReadyCluster, detach, ready_line, start, start_with_project};
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::advice::with_advice;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render::progress::StartProgress;
 use crate::cli::output::{environment, render};
@@ -134,7 +134,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             Ok(ready) if args.ui => {
                 return ui::open_dashboard(printer, &cluster).map(|_left| ready);
             }
-            Err(failure) if failure.code == ControlErrorCode::NotRunning.as_str() => {}
+            Err(failure) if failure.code == FailureCode::NotRunning => {}
             attached => return attached,
         }
         // The cluster was stopping: wait until it has stopped, then start it again.
@@ -168,7 +168,7 @@ fn ended_cluster_of_run(request: &LaunchRequest) -> Failure {
         "cluster {} belongs to `run`, and was removed when it stopped",
         request.cluster
     );
-    Failure::new(Exit::Precondition, "PRECONDITION", message)
+    Failure::new(Exit::Precondition, FailureCode::Precondition, message)
         .hint("to restart the cluster of `run`, use `stop all` and `start all` in place of `down` and `up`")
 }
 
@@ -402,7 +402,7 @@ async fn detached(
             detach(launched).await?;
             Ok(ready.announce(printer))
         }
-        Err(failure) if failure.code == ControlErrorCode::AlreadyRunning.as_str() => {
+        Err(failure) if failure.code == FailureCode::AlreadyRunning => {
             attach(printer, args, request, project).await
         }
         Err(failure) => Err(failure),

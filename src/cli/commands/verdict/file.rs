@@ -10,7 +10,7 @@ use chronik_scenarios::history::{History, millis, read_history};
 use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render;
 
@@ -47,7 +47,7 @@ fn check_scenario(printer: &Printer, path: &Path) -> CommandResult {
 }
 
 fn error(history: &History, judgment: &CheckReport) -> Option<Failure> {
-    let (exit, code) = error_of(judgment.verdict, "LAW_BROKEN")?;
+    let (exit, code) = error_of(judgment.verdict, FailureCode::LawBroken)?;
     let of = |result| {
         judgment
             .invariants
@@ -67,11 +67,11 @@ fn load(path: &Path) -> Result<History, Failure> {
     let name = escape(&path.display().to_string());
     let file = File::open(path).map_err(|source| {
         let message = format!("cannot open the history {name}: {source}");
-        Failure::new(Exit::Precondition, "NO_HISTORY", message).hint(which_file(path))
+        Failure::new(Exit::Precondition, FailureCode::NoHistory, message).hint(which_file(path))
     })?;
     read_history(file).map_err(|error| {
         let message = format!("{name} is not a history file");
-        Failure::new(Exit::Precondition, "BAD_HISTORY", message)
+        Failure::new(Exit::Precondition, FailureCode::BadHistory, message)
             .fact(format!("caused by: {}", escape(&error.to_string())))
             .hint(which_file(path))
     })

@@ -22,7 +22,7 @@ use crate::cli::context::duration::millis;
 use crate::cli::context::postgres::postgres_settings;
 use crate::cli::context::runtime::block_on;
 use crate::cli::output::environment;
-use crate::cli::output::outcome::{CommandResult, Exit, Failure, Outcome, error_of};
+use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
 
@@ -190,10 +190,12 @@ pub(crate) async fn check(
     let report = verdict(&cluster.connect().await?, &cluster.spec()?, options).await;
     report.map_err(|error| match error {
         CheckError::Control(error) => error.into(),
-        other => Failure::new(Exit::Unknown, "UNKNOWN", other.to_string()).hint(format!(
-            "{} shows what is not healed",
-            cluster.command_line("status")
-        )),
+        other => {
+            Failure::new(Exit::Unknown, FailureCode::Unknown, other.to_string()).hint(format!(
+                "{} shows what is not healed",
+                cluster.command_line("status")
+            ))
+        }
     })
 }
 
@@ -218,7 +220,7 @@ pub(crate) fn outcome(
         }
         Err(failure) => outcome.warnings.push(failure.message),
     }
-    let Some((exit, code)) = error_of(report.conclusion(), "APPLICATION_FAILED") else {
+    let Some((exit, code)) = error_of(report.conclusion(), FailureCode::ApplicationFailed) else {
         return Ok(outcome);
     };
     let headline = report.headline().unwrap_or_default();

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 pub(crate) use style::{ColorChoice, Style, Tone};
 pub(crate) use table::Table;
 
-use super::outcome::{CommandResult, Failure, Outcome};
+use super::outcome::{CommandResult, Failure, FailureCode, Outcome};
 use super::printer::{Format, Printer};
 
 const SCHEMA_VERSION: u32 = 1;
@@ -48,7 +48,7 @@ pub(crate) fn print_result(printer: &Printer, result: CommandResult) -> u8 {
     };
     match print(printer, &outcome) {
         // Incomplete output is an error, even if the command itself was successful.
-        Err(failure) if failure.code != Failure::STDOUT_CLOSED => {
+        Err(failure) if failure.code != FailureCode::StdoutClosed => {
             printer.warn(text_of(&failure, printer.stderr));
             failure.exit.code()
         }
@@ -74,7 +74,7 @@ fn print(printer: &Printer, outcome: &Outcome) -> Result<(), Failure> {
 
 fn fail(printer: &Printer, failure: &Failure) -> u8 {
     match printer.format {
-        _ if failure.code == Failure::STDOUT_CLOSED => {}
+        _ if failure.code == FailureCode::StdoutClosed => {}
         Format::Json => drop(Printer::raw(&envelope_of(&printer.command, failure))),
         Format::Text => printer.warn(text_of(failure, printer.stderr)),
     }
@@ -165,7 +165,7 @@ mod tests {
     fn failure() -> Failure {
         Failure::new(
             Exit::NotReady,
-            "NOT_READY",
+            FailureCode::NotReady,
             "node-2 did not become ready within 30s",
         )
         .fact("last status: raft bound, no leader known (term 4)")

@@ -111,7 +111,7 @@ pub enum MembershipError {
 #[derive(Debug)]
 pub struct Member {
     group: String,
-    who: Membership,
+    membership: Membership,
     /// The group has removed or fenced the member, so it joins again without its generation and partitions.
     expelled: bool,
     coordinator: NodeId,
@@ -147,7 +147,7 @@ impl Member {
         let connection = Connection::open(&found.addr, timeouts.answer).await?;
         Ok(Self {
             group: group.to_owned(),
-            who: membership,
+            membership,
             expelled: false,
             coordinator: found.node,
             connection,
@@ -158,16 +158,16 @@ impl Member {
     /// This member's identity in its consumer group: its member id, its generation, and whether it is an eager, static
     /// or cooperative member.
     pub fn membership(&self) -> &Membership {
-        &self.who
+        &self.membership
     }
 
     /// Returns the identity with which to rejoin the consumer group after reconnecting: the current one, or one without
     /// a generation if the group has removed this member.
     pub fn next_membership(&self) -> Membership {
         if self.expelled {
-            self.who.renewed()
+            self.membership.renewed()
         } else {
-            self.who.clone()
+            self.membership.clone()
         }
     }
 
@@ -190,7 +190,7 @@ impl Member {
         }
         loop {
             let assigned = self.join_once(topic).await?;
-            let MemberKind::Cooperative { owned } = &mut self.who.kind else {
+            let MemberKind::Cooperative { owned } = &mut self.membership.kind else {
                 return Ok(assigned);
             };
             // Released partitions get their new owners in a second rebalance.
@@ -207,14 +207,17 @@ impl Member {
             joined = self.ask_to_join(topic).await?;
         }
         self.check(joined.error_code)?;
-        self.who.generation = joined.generation_id;
+        self.membership.generation = joined.generation_id;
         let shares = if joined.leader == joined.member_id {
             self.share_out(&joined, topic).await?
         } else {
             BTreeMap::new()
         };
         let assigned = self
-            .call(sync(&self.group, &self.who, &shares), self.timeouts.join)
+            .call(
+                sync(&self.group, &self.membership, &shares),
+                self.timeouts.join,
+            )
             .await?;
         self.check(assigned.error_code)?;
         let partitions = assign::assigned_partitions(assigned.assignment, topic);
@@ -223,12 +226,12 @@ impl Member {
 
     async fn ask_to_join(&mut self, topic: &str) -> Result<JoinGroupResponse, MembershipError> {
         if std::mem::take(&mut self.expelled) {
-            self.who = self.who.renewed();
+            self.membership = self.membership.renewed();
         }
-        let request = join(&self.group, topic, &self.who, self.timeouts);
+        let request = join(&self.group, topic, &self.membership, self.timeouts);
         let joined = self.call(request, self.timeouts.join).await?;
         if matches!(joined.error_code, 0 | ID_REQUIRED) {
-            self.who.id = joined.member_id.to_string();
+            self.membership.id = joined.member_id.to_string();
         }
         Ok(joined)
     }
@@ -263,7 +266,7 @@ impl Member {
             return Err(MembershipError::Seek(self.broker(code)));
         }
         let mut shares = assign::assign_ranges(&members, &partitions_of(&view));
-        if matches!(self.who.kind, MemberKind::Cooperative { .. }) {
+        if matches!(self.membership.kind, MemberKind::Cooperative { .. }) {
             for member in &joined.members {
                 let owned = assign::owned_partitions(member.metadata.clone());
                 let owned = owned.map_err(|torn| MembershipError::Seek(self.malformed(torn)))?;
@@ -281,7 +284,7 @@ impl Member {
         if self.is_server_assigned() {
             return self.confirm_assignment(topic).await;
         }
-        let code = self.heartbeat_as(&self.who.id).await?;
+        let code = self.heartbeat_as(&self.membership.id).await?;
         self.check(code)
     }
 
@@ -290,8 +293,8 @@ impl Member {
     pub async fn heartbeat_as(&self, id: &str) -> Result<i16, MembershipError> {
         let request = HeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
-            .with_generation_id(self.who.generation)
-            .with_group_instance_id(self.who.instance_id())
+            .with_generation_id(self.membership.generation)
+            .with_group_instance_id(self.membership.instance_id())
             .with_member_id(text(id));
         Ok(self.call(request, self.timeouts.answer).await?.error_code)
     }
@@ -319,7 +322,7 @@ impl Member {
         topic: &str,
         next_offsets: &BTreeMap<u32, i64>,
     ) -> Result<OffsetCommitResponse, ClientError> {
-        let request = offsets::commit_request(&self.group, &self.who, topic, next_offsets);
+        let request = offsets::commit_request(&self.group, &self.membership, topic, next_offsets);
         self.connection.call(request, self.timeouts.answer).await
     }
 
@@ -344,12 +347,12 @@ impl Member {
     /// Leaves the group, so that the other members need not wait for the session timeout. Fails if the
     /// coordinator is unreachable or returns an error code.
     pub async fn leave(self) -> Result<(), CallError> {
-        if self.who.id.is_empty() || self.expelled {
+        if self.membership.id.is_empty() || self.expelled {
             return Ok(());
         }
         let request = LeaveGroupRequest::default()
             .with_group_id(group_id(&self.group))
-            .with_member_id(text(&self.who.id));
+            .with_member_id(text(&self.membership.id));
         let answer = self.connection.call(request, self.timeouts.answer).await?;
         ErrorCode::check(answer.error_code).map_err(|code| self.broker(code))
     }
@@ -408,8 +411,13 @@ fn partitions_of(view: &ClusterView) -> BTreeMap<String, u32> {
         .collect()
 }
 
-fn join(group: &str, topic: &str, who: &Membership, timeouts: MemberTimeouts) -> JoinGroupRequest {
-    let (strategy, subscription) = match &who.kind {
+fn join(
+    group: &str,
+    topic: &str,
+    membership: &Membership,
+    timeouts: MemberTimeouts,
+) -> JoinGroupRequest {
+    let (strategy, subscription) = match &membership.kind {
         MemberKind::Cooperative { owned } => (
             assign::COOPERATIVE_STRATEGY,
             assign::cooperative_subscription(topic, owned),
@@ -423,8 +431,8 @@ fn join(group: &str, topic: &str, who: &Membership, timeouts: MemberTimeouts) ->
         .with_group_id(group_id(group))
         .with_session_timeout_ms(millis(timeouts.session))
         .with_rebalance_timeout_ms(millis(timeouts.rebalance))
-        .with_member_id(text(&who.id))
-        .with_group_instance_id(who.instance_id())
+        .with_member_id(text(&membership.id))
+        .with_group_instance_id(membership.instance_id())
         .with_protocol_type(text(assign::PROTOCOL))
         .with_protocols(vec![protocol])
 }
@@ -432,7 +440,7 @@ fn join(group: &str, topic: &str, who: &Membership, timeouts: MemberTimeouts) ->
 /// Builds a SyncGroup request. `shares` is empty if the member is not the group leader.
 fn sync(
     group: &str,
-    who: &Membership,
+    membership: &Membership,
     shares: &BTreeMap<String, MemberAssignment>,
 ) -> SyncGroupRequest {
     let assignments = shares.iter().map(|(member, share)| {
@@ -442,9 +450,9 @@ fn sync(
     });
     SyncGroupRequest::default()
         .with_group_id(group_id(group))
-        .with_generation_id(who.generation)
-        .with_member_id(text(&who.id))
-        .with_group_instance_id(who.instance_id())
+        .with_generation_id(membership.generation)
+        .with_member_id(text(&membership.id))
+        .with_group_instance_id(membership.instance_id())
         .with_assignments(assignments.collect())
 }
 

@@ -17,7 +17,7 @@ impl Member {
     }
 
     fn owned(&self) -> Option<&PartitionsByTopic> {
-        match &self.who.kind {
+        match &self.membership.kind {
             MemberKind::ServerAssigned { owned } => Some(owned),
             _ => None,
         }
@@ -26,10 +26,10 @@ impl Member {
     /// Sends heartbeats until the assignment stops changing. The caller has stopped reading.
     pub(super) async fn reconcile(&mut self, topic: &str) -> Result<Vec<u32>, MembershipError> {
         if std::mem::take(&mut self.expelled) {
-            self.who = self.who.renewed();
+            self.membership = self.membership.renewed();
         }
-        if self.who.id.is_empty() {
-            self.who.id = Uuid::new_v4().to_string();
+        if self.membership.id.is_empty() {
+            self.membership.id = Uuid::new_v4().to_string();
         }
         loop {
             let assigned = self.report_partitions(topic).await?;
@@ -40,15 +40,15 @@ impl Member {
                     .map(i32::cast_unsigned)
                     .collect());
             }
-            self.who.kind = MemberKind::ServerAssigned { owned: assigned };
+            self.membership.kind = MemberKind::ServerAssigned { owned: assigned };
         }
     }
 
     /// Reports a new epoch or assignment as a rebalance. The member keeps its partitions until it calls `join`.
     pub(super) async fn confirm_assignment(&mut self, topic: &str) -> Result<(), MembershipError> {
-        let epoch = self.who.generation;
+        let epoch = self.membership.generation;
         let assigned = self.report_partitions(topic).await?;
-        if self.owned() == Some(&assigned) && self.who.generation == epoch {
+        if self.owned() == Some(&assigned) && self.membership.generation == epoch {
             return Ok(());
         }
         self.check(REBALANCE)
@@ -66,14 +66,14 @@ impl Member {
         });
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group_id(&self.group))
-            .with_member_id(text(&self.who.id))
-            .with_member_epoch(self.who.generation)
+            .with_member_id(text(&self.membership.id))
+            .with_member_epoch(self.membership.generation)
             .with_rebalance_timeout_ms(millis(self.timeouts.rebalance))
             .with_subscribed_topic_names(Some(vec![topic_name(topic)]))
             .with_topic_partitions(Some(owned.collect()));
         let response = self.call(request, self.timeouts.answer).await?;
         self.check(response.error_code)?;
-        self.who.generation = response.member_epoch;
+        self.membership.generation = response.member_epoch;
         let assignment = response
             .assignment
             .ok_or_else(|| MembershipError::Seek(self.malformed("the assignment is missing")))?;

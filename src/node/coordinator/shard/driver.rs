@@ -131,7 +131,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             queue: VecDeque::new(),
         });
         self.state.send_replace(CoordinatorState::Active { epoch });
-        self.applied.notify_one();
+        self.change_notifier.notify_one();
         next
     }
 
@@ -236,7 +236,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
                 offset += records;
             }
         });
-        self.applied.notify_one();
+        self.change_notifier.notify_one();
         next
     }
 
@@ -254,7 +254,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         };
         let caught_up = missed.and_then(|missed| catch_up(&mut active.coordinator, &missed));
         drop(guard);
-        self.applied.notify_one();
+        self.change_notifier.notify_one();
         caught_up.map_or(before, |()| upto)
     }
 }

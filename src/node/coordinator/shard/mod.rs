@@ -74,7 +74,7 @@ pub(crate) struct CoordinatorShard<M: StateMachine, L> {
     active: Mutex<Option<ActiveCoordinator<M>>>,
     /// Wakes the driver when there is something to append or an earlier deadline.
     wake: Notify,
-    applied: Arc<Notify>,
+    change_notifier: Arc<Notify>,
 }
 
 impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
@@ -94,7 +94,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
             state: watch::Sender::new(CoordinatorState::Inactive),
             active: Mutex::new(None),
             wake: Notify::new(),
-            applied: change_notifier,
+            change_notifier,
         }
     }
 

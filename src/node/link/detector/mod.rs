@@ -325,13 +325,13 @@ impl Peer {
 
     fn on(&mut self, now: Instant, event: PeerEvent) -> PeerEventEffects {
         match event {
-            PeerEvent::Dialed { boot } => self.dialed(now, boot),
+            PeerEvent::Dialed { boot } => self.on_dialed(now, boot),
             PeerEvent::DialFailed { began, reason } => self.dial_failed(began, reason),
             PeerEvent::DialTimeout { reason } => {
                 PeerEventEffects::published(self.set_reason(reason))
             }
             PeerEvent::DialedLost { reason } => self.dialed_lost(now, reason),
-            PeerEvent::Accepted { boot } => self.accepted(now, boot),
+            PeerEvent::Accepted { boot } => self.on_accepted(now, boot),
             PeerEvent::AcceptedLost => self.accepted_lost(now),
             PeerEvent::Leaving => {
                 PeerEventEffects::published(!std::mem::replace(&mut self.leaving, true))
@@ -361,7 +361,7 @@ impl Peer {
         }
     }
 
-    fn dialed(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
+    fn on_dialed(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
         assert!(!self.out, "one dialed control stream at a time");
         self.out = true;
         self.reason = None;
@@ -373,7 +373,7 @@ impl Peer {
         }
     }
 
-    fn accepted(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
+    fn on_accepted(&mut self, now: Instant, boot: BootId) -> PeerEventEffects {
         self.inbound += 1;
         self.hello(now, boot);
         PeerEventEffects {

@@ -133,10 +133,10 @@ impl StreamCopier {
 
     fn copy(&mut self, endpoints: CopyEndpoints<'_>, buffer: &mut [u8]) -> Step {
         let bytes = match read_some(endpoints.source, buffer) {
-            Ok(0) => return self.ended(),
+            Ok(0) => return self.on_source_end(),
             Ok(length) => &buffer[..length],
             Err(error) if error.kind() == ErrorKind::WouldBlock => return Step::SourceBlocked,
-            Err(_) => return self.ended(),
+            Err(_) => return self.on_source_end(),
         };
         let written = match endpoints.sink.try_write(bytes) {
             Ok(written) => written,
@@ -155,18 +155,18 @@ impl StreamCopier {
     fn splice(&mut self, endpoints: CopyEndpoints<'_>) -> Step {
         let pipe = self.pipe.as_mut().expect("called with a pipe");
         match pipe.fill(endpoints.source) {
-            Ok(0) => self.ended(),
+            Ok(0) => self.on_source_end(),
             Ok(taken) => {
                 let drained = written_step(&pipe.drain(endpoints.sink));
                 self.is_large = taken >= BUFFER_BYTES;
                 drained
             }
             Err(error) if error.kind() == ErrorKind::WouldBlock => Step::SourceBlocked,
-            Err(_) => self.ended(),
+            Err(_) => self.on_source_end(),
         }
     }
 
-    fn ended(&mut self) -> Step {
+    fn on_source_end(&mut self) -> Step {
         self.end = Some(Instant::now());
         Step::SourceEnded
     }

@@ -42,7 +42,6 @@ pub(crate) fn node(id: u64, partitions: Vec<PartitionStatus>) -> NodeStatus {
         stuck: Vec::new(),
         retries: Vec::new(),
         losses: Vec::new(),
-        panics: Vec::new(),
         disk_full: false,
         sync_delay_us: None,
         leaving: false,
@@ -76,6 +75,7 @@ pub(crate) fn linked(mut node: NodeStatus, with: &[u64]) -> NodeStatus {
 /// The supervisor's status of a ready cluster of three nodes.
 pub(crate) fn cluster() -> ClusterStatus {
     ClusterStatus {
+        panics: Vec::new(),
         refusals: Vec::new(),
         cluster: "dev".into(),
         state: ClusterState::Ready,

@@ -35,10 +35,10 @@ pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, BadSelector, ClientEffect, ClientFault, ClusterEvent,
     ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
     DataLocation, DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass,
-    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, NodeAction,
-    NodePartitionStats, NodeState, NodeView, Panic, Problem, ProcessExit, ProcessFault, ProjectDocument,
-    ReachedLimit, Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector,
-    ServiceFault, SetupStatus, StartPhase, escape, is_error, last_line, traffic,
+    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, NodeAction, NodePartitionStats,
+    NodeState, NodeView, Panic, Problem, ProcessExit, ProcessFault, ProjectDocument, ReachedLimit,
+    Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector, ServiceFault,
+    SetupStatus, StartPhase, escape, is_error, last_line, traffic,
 };
 pub use control::roles::{Selection, select};
 pub use engine::installation;

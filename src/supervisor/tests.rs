@@ -221,7 +221,9 @@ async fn a_second_stop_request_forces_an_unresponsive_supervisor_to_exit() {
     let spawner = Spawner::for_program(stage.program(IGNORES_CLOSED_STDIN));
     let request = stage.request(AwaitedNodes::None, Duration::from_secs(20));
     let log = std::fs::File::create(stage.root.path().join("log")).unwrap();
-    let launched = launch(&spawner, &request, log).await.unwrap();
+    let launched = launch(&spawner, &request, log, &stage.user_dirs())
+        .await
+        .unwrap();
     let mut patient = false;
     let hurry = async || {
         if std::mem::replace(&mut patient, true) {
@@ -243,7 +245,9 @@ async fn a_supervisor_exit_during_startup_is_reported_as_a_bug_unless_sigkill_ca
         let spawner = Spawner::for_program(stage.program(&script));
         let request = stage.request(AwaitedNodes::All, Duration::from_secs(20));
         let log = std::fs::File::create(stage.root.path().join("log")).unwrap();
-        let mut launched = launch(&spawner, &request, log).await.unwrap();
+        let mut launched = launch(&spawner, &request, log, &stage.user_dirs())
+            .await
+            .unwrap();
         let trouble = launched.wait_ready(|_| {}).await.unwrap_err();
         assert_eq!(trouble.code, code, "{last}: {trouble:?}");
     }

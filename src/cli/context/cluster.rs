@@ -4,8 +4,8 @@ use chronik_client::BrokerProfile;
 use chronik_model::{Capability, ClusterSpec, NodeId};
 use chronik_project::{file_of, refuse_other_project};
 use chronik_supervisor::{
-    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, PanicLog, Selector, UserDirs,
-    find, list, load_spec, select,
+    ClusterEntry, ClusterHandle, ClusterName, ControlError, ControlErrorCode, PanicLog, Selector,
+    UserDirs, find, list, load_spec, select,
 };
 
 use super::project;

@@ -15,9 +15,9 @@ use futures::future::{join_all, try_join_all};
 use serde::de::DeserializeOwned;
 use tokio::io::AsyncWriteExt;
 use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::connection::{Connection, is_temporary, peer_pid};
 use super::stored_cluster::{find_dir, locked, not_running};
 use crate::api::traffic::{Activity, Traffic};
 use crate::api::{
@@ -26,7 +26,6 @@ use crate::api::{
     ProjectDocument, Reaction, Request, Response, RoleHolder, Selector,
 };
 use crate::probe::wait_until_ports_close;
-use crate::process::lines::Lines;
 use crate::relay::peers::link_probe::{self, LinkProbeError};
 use crate::state_dir::ClusterDir;
 use crate::state_dir::panic_log::PanicLog;
@@ -38,8 +37,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const CONNECT_AGAIN: Duration = Duration::from_millis(5);
 /// Timeout of simple requests.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// A status lists each partition that has no leader or has lost records, with up to 400 bytes.
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
 /// Timeout of a probe through a link, which `net slow` may delay.
 const LINK_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout of a request to one of our own nodes.
@@ -442,34 +439,6 @@ impl ClusterHandle {
             return Err(io::ErrorKind::NotFound.into());
         }
         UnixStream::connect(path).await
-    }
-}
-
-fn peer_pid(stream: &UnixStream) -> Option<i32> {
-    stream.peer_cred().ok()?.pid()
-}
-
-/// Whether another attempt to connect may succeed a moment later.
-fn is_temporary(error: &io::Error) -> bool {
-    matches!(
-        error.kind(),
-        io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
-    )
-}
-
-#[derive(Debug)]
-struct Connection {
-    responses: Lines<OwnedReadHalf>,
-    requests: OwnedWriteHalf,
-}
-
-impl Connection {
-    fn new(stream: UnixStream) -> Self {
-        let (read, requests) = stream.into_split();
-        Self {
-            responses: Lines::with_limit(read, MAX_RESPONSE_BYTES),
-            requests,
-        }
     }
 }
 

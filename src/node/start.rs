@@ -334,8 +334,7 @@ async fn start_metadata_group(
     let members = GroupMembership {
         me: MemberId::new(cluster.spec.node, 0),
         nodes: ReplicaNodes::fixed(cluster.spec.node_ids()),
-        // An empty log means a new cluster or a lost disk. Only the other nodes know which.
-        log_loss: LogLoss::Possible,
+        log_loss: LogLoss::of_metadata(log.state().vote),
     };
     let group = cluster
         .start_group(GroupId::METADATA, members, log, Box::new(applier))

@@ -1,13 +1,14 @@
 //! READY counts only ready nodes, and client commands work while a minority of the nodes is down.
 
 use std::net::TcpStream;
+use std::time::Instant;
 
 use nix::sys::signal::{Signal, kill};
 use nix::sys::stat::Mode;
 use nix::unistd::{Pid, mkfifo};
 
-use crate::support::user::{User, describe_output, pids};
-use crate::support::wait::until;
+use crate::support::user::{User, base, describe_output, pids};
+use crate::support::wait::{DEADLINE, until};
 
 #[test]
 fn the_up_command_starts_dead_nodes_and_resumes_paused_ones() {
@@ -226,5 +227,24 @@ fn starting_a_cluster_prints_a_warning_if_the_data_of_all_nodes_is_lost() {
         let script = "find data/chronik-dev/clusters/dev/node-1/data -type f -delete";
         assert!(user.shell(script).status().unwrap().success());
         assert!(describe_output(&user.run(&start)).contains("starts empty"));
+    }
+}
+
+#[test]
+fn a_cluster_that_is_stopped_during_its_first_election_starts_again() {
+    for signal in [Signal::SIGINT, Signal::SIGKILL].repeat(4) {
+        let user = User::new();
+        let mut up = user.spawn(&["up", "--port-base", &base()]);
+        let log = user.cluster().join("node-1/node.log");
+        let deadline = Instant::now() + DEADLINE;
+        // The election takes only milliseconds, so this loop does not pause.
+        while !std::fs::read_to_string(&log).is_ok_and(|log| log.contains("the first election")) {
+            assert!(Instant::now() < deadline, "node 1 starts no election");
+            std::thread::yield_now();
+        }
+        up.signal(signal);
+        up.child.wait().unwrap();
+        user.ok(&["up", "-d"]);
+        user.ok(&["topic", "create", "orders"]);
     }
 }

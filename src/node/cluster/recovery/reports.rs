@@ -40,6 +40,11 @@ impl ReplicaReport {
         !self.recovery.needs_log_ends()
     }
 
+    /// Entry 0 names the first voters, and is written before any election.
+    fn has_entry_of_leader(&self) -> bool {
+        self.last.is_some_and(|last| last.index > 0)
+    }
+
     /// The furthest position that the log may have reached before any entries were lost.
     fn end(&self) -> Option<LogPosition> {
         match self.recovery {
@@ -129,8 +134,11 @@ impl RecoveringReplica {
     /// Whether this replica's Raft group is known to have ever stored log entries. Checks the local recovery state and
     /// the log ends that the other replicas reported.
     pub(super) fn group_had_entries(&self) -> bool {
-        let held = |one: &ReplicaReport| one.last.is_some_and(|last| last.index > 0);
-        self.own.recovery != RecoveryState::Empty || self.reports.values().any(held)
+        self.own.recovery != RecoveryState::Empty
+            || self
+                .reports
+                .values()
+                .any(ReplicaReport::has_entry_of_leader)
     }
 
     /// Returns the other Raft voters from which this recovering replica has no reliable report of where their log ends.
@@ -144,20 +152,19 @@ impl RecoveringReplica {
             .collect()
     }
 
-    /// A group is new if all logs are empty, none is damaged and no replica has voted. If a majority has lost its
-    /// disks, a group with records looks the same.
+    /// A group is new if no log is damaged, and none has the entry of a leader. Its first election may have been interrupted,
+    /// so a replica may have voted. If a majority has lost its disks, a group with records looks the same.
     fn conclusion_for_new_group(&self) -> Option<RecoveryTarget> {
-        let unused = |report: &ReplicaReport| {
+        let new = self.all().all(|report| {
             let is_intact = matches!(
                 report.recovery,
                 RecoveryState::Empty | RecoveryState::Complete
             );
-            report.last.is_none() && report.term == 0 && is_intact
-        };
-        let new = unused(&self.own) && self.reports.values().all(unused);
+            is_intact && !report.has_entry_of_leader()
+        });
         let lost = self.all().filter(|report| !report.knows_end()).count();
         new.then_some(RecoveryTarget {
-            term: 0,
+            term: self.term(),
             end: None,
             may_lose_records: 2 * lost > self.all().count(),
         })
@@ -237,6 +244,26 @@ mod tests {
             announced_term: 5,
         };
         replica.term_to_force_voters()
+    }
+
+    #[test]
+    fn two_empty_replicas_recover_only_if_the_third_has_no_entry_of_a_leader() {
+        let target_beside = |index| {
+            let third = report(1, Some(index), RecoveryState::Complete);
+            let second = report(2, None, RecoveryState::Empty);
+            let replica = RecoveringReplica {
+                own: report(3, None, RecoveryState::Empty),
+                others: vec![NodeId(1), NodeId(2)],
+                are_changing: false,
+                reports: [(NodeId(1), third), (NodeId(2), second)].into(),
+                announced_term: 0,
+            };
+            replica
+                .recovery_target()
+                .map(|target| (target.term, target.end))
+        };
+        assert_eq!(target_beside(0), Some((2, None)));
+        assert_eq!(target_beside(1), None);
     }
 
     #[test]

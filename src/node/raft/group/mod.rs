@@ -107,7 +107,7 @@ pub(crate) struct CallGuard<'a> {
 /// Whether a replica may have lost log entries together with an earlier disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LogLoss {
-    /// The group was created after this data directory. If its log is empty, it never had entries.
+    /// The replica has had this data directory since it first took part in its group. If its log is empty, it never had entries.
     Impossible,
     /// The group may be older than this data directory, so an empty log may have lost its entries.
     Possible,

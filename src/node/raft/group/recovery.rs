@@ -9,11 +9,11 @@ use chronik_model::Bug;
 use openraft::raft::VoteRequest;
 use serde::{Deserialize, Serialize};
 
-use super::RaftGroup;
+use super::{LogLoss, RaftGroup};
 use crate::planted_bugs;
 use crate::raft::store::write_and_sync;
 use crate::raft::types;
-use crate::storage::{LogPosition, Lost};
+use crate::storage::{LogPosition, Lost, SavedVote};
 
 /// An id that no node has: a vote for it supports no candidate.
 pub(super) const NO_CANDIDATE: u64 = 0;
@@ -52,6 +52,19 @@ impl RecoveryState {
             Self::Complete => true,
             Self::CatchesUp { to } => candidate_log_end >= Some(to),
             Self::Empty | Self::Damaged => false,
+        }
+    }
+}
+
+impl LogLoss {
+    /// An empty metadata log means a new cluster or a lost disk, and usually only the other nodes know which. But a replica
+    /// stores a `vote` for a candidate only after it has recovered. With such a vote, its log is empty because the first
+    /// leader was stopped before it could send an entry.
+    pub(crate) fn of_metadata(vote: Option<SavedVote>) -> Self {
+        if vote.is_some_and(|vote| vote.voted_for != NO_CANDIDATE) {
+            Self::Impossible
+        } else {
+            Self::Possible
         }
     }
 }

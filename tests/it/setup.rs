@@ -251,6 +251,20 @@ async fn a_setup_that_fails_keeps_clients_out_until_up_applies_a_repaired_file()
 }
 
 #[tokio::test]
+async fn a_file_that_up_could_not_apply_without_a_majority_is_applied_when_the_majority_returns() {
+    let shop = Shop::new();
+    shop.write_acl("allow", "");
+    shop.user
+        .script("chronik-dev up -d; chronik-dev net partition 1 2 3");
+    shop.write_acl("deny", "");
+    shop.user
+        .expect("chronik-dev up -d --wait none", 0, "not applied yet");
+    shop.user.script("chronik-dev heal");
+    shop.wait_until_healthy().await;
+    assert_eq!(first_error_of_orders(&shop.addresses()[0]).await, DENIED);
+}
+
+#[tokio::test]
 async fn waiting_clients_leave_connections_for_the_setup() {
     let shop = Shop::new();
     shop.write_file("settings.max.connections = 16");

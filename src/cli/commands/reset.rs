@@ -106,7 +106,7 @@ fn project_file(
             ),
         )
         .hint(format!(
-            "if the project has moved, run `{}` in it first",
+            "if the cluster is still starting, or the project has moved, run `{}` in the project first",
             cluster.command_line("up -d")
         ))
         .hint(format!(

@@ -19,8 +19,9 @@ const BRIDGE: &str = "docker0";
 pub(crate) struct ContainerArgs {
     /// Accept clients in containers too
     ///
-    /// The cluster then also listens on Docker's bridge, or on the IPv4 address that you give. It refuses other
-    /// machines, unless that address is 0.0.0.0. A stored cluster remembers this listener until you start it with --listen-containers=false.
+    /// The cluster then also listens on Docker's bridge, or on the IPv4 address that you give. A stored cluster
+    /// remembers this until you start it with --listen-containers=false. Other machines can connect only if the address is
+    /// 0.0.0.0, which you must give at each start.
     #[arg(long, env = "CHRONIK_LISTEN_CONTAINERS", value_name = "ADDRESS", num_args = 0..=1, require_equals = true, default_missing_value = "bridge", help_heading = "Clients")]
     listen_containers: Option<ContainerInterface>,
     /// The addresses that the brokers advertise to containers, separated by commas [default: the address of --listen-containers]

@@ -13,8 +13,8 @@ use crate::cli::output::printer::{Format, Printer};
 use crate::cli::output::render;
 use crate::cli::output::render::progress::StartProgress;
 
-const SETUP_IS_PENDING: &str = "chronik.toml is applied as soon as a majority of the nodes runs; \
-    `status --exit-code` succeeds only after that";
+const SETUP_IS_PENDING: &str =
+    "chronik.toml is not applied yet; `status --exit-code` succeeds when it is";
 
 /// Launches a supervisor in its own process. Fails if its log cannot be opened, or the spawn fails.
 pub(crate) async fn start(request: &LaunchRequest) -> Result<SupervisorProcess, Failure> {

@@ -55,6 +55,8 @@ pub(super) enum RegistryError {
     Internal,
     #[error("The topic of the schemas is not available: {0}. A change may still take effect.")]
     Store(String),
+    #[error("The cluster has not applied chronik.toml yet. `chronik-dev status` shows why.")]
+    AwaitsSetup,
     #[error("Another version of chronik-dev has stored the schemas. They are unchanged.")]
     OtherStorageVersion,
 }
@@ -84,7 +86,7 @@ impl RegistryError {
             Self::InvalidSubject => 42208,
             Self::TooLarge => 42209,
             Self::Internal => 500,
-            Self::Store(_) => 50001,
+            Self::Store(_) | Self::AwaitsSetup => 50001,
             Self::OtherStorageVersion => 501,
         }
     }

@@ -23,7 +23,6 @@ use axum::response::{IntoResponse, Response};
 use chronik_client::BrokerProfile;
 use chronik_client::admin::BrokerAddresses;
 use chronik_model::ClusterSpec;
-use chronik_model::setup::AWAITED_SETUP;
 use chronik_ports::http::{self, Access, BodyError};
 use chronik_ports::panics::contain;
 use chronik_ports::{BindError, bind_address, bind_loopback};
@@ -152,9 +151,7 @@ fn without_setup_prefix(uri: &Uri) -> Option<Uri> {
 async fn wait_until_set_up(is_set_up: &mut watch::Receiver<bool>) -> Result<()> {
     match timeout(REQUEST_TIMEOUT, is_set_up.wait_for(|is_set_up| *is_set_up)).await {
         Ok(Ok(_)) => Ok(()),
-        _ => Err(RegistryError::Store(format!(
-            "the cluster waits for {AWAITED_SETUP}"
-        ))),
+        _ => Err(RegistryError::AwaitsSetup),
     }
 }
 

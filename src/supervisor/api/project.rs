@@ -22,7 +22,7 @@ pub enum SetupStatus {
         /// The differences between the project and the cluster that the setup could not remove.
         warnings: Vec<String>,
     },
-    /// If clients wait for the setup, the supervisor keeps trying.
+    /// The supervisor tries again if clients wait for the setup, or if a node was not ready at the time.
     Failed {
         error: Box<ControlError>,
     },

@@ -24,6 +24,8 @@ use crate::cli::output::render::tables;
 /// One of our own nodes that runs and is not ready after this time waits for the end of a network fault.
 /// Without `--timeout`, `up` then gives up.
 const DURING_FAULT_TIMEOUT: Duration = Duration::from_secs(3);
+/// `--wait none` waits this long for the setup of a cluster that is serving clients under the earlier project file.
+const BRIEF_SETUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest wait for a supervisor that has locked a new directory, and has not marked it as a cluster yet.
 const MARK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -126,11 +128,13 @@ async fn until_ready(
     loop {
         let mut status = handle.quick_status().await?;
         let required = wait.required_count(status.nodes.len());
-        // Even `--wait none` waits for the setup if the cluster is serving clients under the earlier project.
-        if required > 0 || has_majority(&status) {
+        if required > 0 {
             let setup_began = Instant::now();
             status = after_running_setup(handle, status).await?;
             deadline += setup_began.elapsed();
+        }
+        if let Some(SetupStatus::Failed { error }) = status.setup {
+            return Err((*error).into());
         }
         let seems_ready = status.ready_nodes() >= required;
         if seems_ready && required > 0 {
@@ -140,7 +144,9 @@ async fn until_ready(
         }
         let is_ready =
             status.took_ms.is_some() && status.ready_nodes() >= required && status.is_set_up();
-        if is_ready || required == 0 && !has_majority(&status) {
+        let skips_setup =
+            required == 0 && (!has_majority(&status) || began.elapsed() > BRIEF_SETUP_TIMEOUT);
+        if is_ready || skips_setup {
             return Ok(status);
         }
         if status.state == ClusterState::Stopping {
@@ -175,7 +181,7 @@ async fn until_ready(
 }
 
 /// Waits while the supervisor applies the project, and returns the status after that. The wait needs no deadline, because
-/// each request of the setup has one. Fails if the setup does.
+/// each request of the setup has one. Fails if the supervisor does not respond.
 async fn after_running_setup(
     handle: &ClusterHandle,
     mut status: ClusterStatus,
@@ -184,10 +190,7 @@ async fn after_running_setup(
         sleep(LOOK_AGAIN).await;
         status = handle.quick_status().await?;
     }
-    match status.setup {
-        Some(SetupStatus::Failed { error }) => Err((*error).into()),
-        _ => Ok(status),
-    }
+    Ok(status)
 }
 
 /// One line for each node that is not ready.

@@ -99,14 +99,16 @@ pub(crate) fn status(status: &ClusterStatus, style: Style, verbosity: Verbosity)
 fn unfinished_setup(status: &ClusterStatus, style: Style) -> Option<String> {
     let text = match status.setup.as_ref()? {
         SetupStatus::Complete { .. } => return None,
-        SetupStatus::Pending => "chronik.toml is applied as soon as enough nodes run".to_owned(),
+        SetupStatus::Pending => {
+            "chronik.toml is applied when the nodes have joined the cluster".to_owned()
+        }
         SetupStatus::Running => "chronik.toml is being applied".to_owned(),
         SetupStatus::Failed { error } => {
             let up = command(&status.cluster, "up -d");
             let mut lines = vec![format!("cannot apply chronik.toml: {}", error.message)];
             lines.extend(error.facts.iter().cloned());
             lines.push(format!(
-                "when the cause is gone, `{up}` applies the file again"
+                "if the cause is in the file, change the file and run `{up}`"
             ));
             lines.join("\n  ")
         }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use self::schedule::{NodeCounts, SetupSchedule};
+use self::schedule::{NodeCounts, SetupReason, SetupSchedule};
 use self::task::SetupTask;
 use super::node_entry::NodeEntry;
 use super::readiness::ClusterStart;
@@ -81,7 +81,7 @@ impl Supervisor {
         });
         project.document = document;
         project.status = SetupStatus::Pending;
-        project.schedule.request();
+        project.schedule.planned = Some(SetupReason::Requested);
         if is_start {
             project.cancel_setup();
             project.setup_id = SetupId::random();
@@ -97,6 +97,7 @@ impl Supervisor {
         };
         project.document = document;
         if !project.is_running() && !project.schedule.is_requested() {
+            project.schedule.planned = None;
             project.status = SetupStatus::Complete {
                 warnings: Vec::new(),
             };
@@ -112,10 +113,9 @@ impl Supervisor {
         if project.is_running() || self.stopping.is_some() {
             return;
         }
-        let is_requested = project.schedule.is_requested();
-        if !project.schedule.take_if_due(nodes, Instant::now()) {
+        let Some(reason) = project.schedule.take_if_due(nodes, Instant::now()) else {
             return;
-        }
+        };
         // The status keeps an error while the supervisor tries again.
         if !matches!(project.status, SetupStatus::Failed { .. }) {
             project.status = SetupStatus::Running;
@@ -125,7 +125,7 @@ impl Supervisor {
             id: project.setup_id,
             document: project.document.clone(),
             apply: self.apply_project,
-            is_requested,
+            reason,
             status: self.status.subscribe(),
         };
         let cancel = project.running.insert(CancellationToken::new()).clone();
@@ -158,6 +158,7 @@ impl Supervisor {
 
     /// Records the result of a setup, which is `None` if it was canceled. A failure ends a start that a command waits for.
     pub(super) fn on_setup_ended(&mut self, result: Option<SetupResult>) {
+        let have_all_joined = self.count_nodes().joined == self.nodes.len();
         let project = self.project.as_mut().expect("a setup has a project");
         project.running = None;
         let took = project.schedule.end(Instant::now());
@@ -175,6 +176,7 @@ impl Supervisor {
             }
             Err(error) if self.start.is_some() => self.stop_all(SupervisorExit::Failed(error)),
             Err(error) => {
+                project.schedule.planned = (!have_all_joined).then_some(SetupReason::Retry);
                 let text = format!("cannot apply chronik.toml: {}", error.message);
                 let is_new = !matches!(project.status, SetupStatus::Failed { .. });
                 project.status = SetupStatus::Failed {

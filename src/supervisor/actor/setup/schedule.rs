@@ -22,9 +22,21 @@ pub(super) struct NodeCounts {
     pub required: usize,
 }
 
+/// Why a setup runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SetupReason {
+    /// A command has given the supervisor a project.
+    Requested,
+    /// A setup has failed while nodes were not ready, which may have been the cause.
+    Retry,
+    /// A node makes its clients wait.
+    AwaitedByNode,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct SetupSchedule {
-    is_requested: bool,
+    /// Why the next setup must run even if no node waits for one.
+    pub(super) planned: Option<SetupReason>,
     /// Since when a setup is needed, and enough nodes have joined.
     possible_since: Option<Instant>,
     next_begin: Option<Instant>,
@@ -33,14 +45,9 @@ pub(crate) struct SetupSchedule {
 }
 
 impl SetupSchedule {
-    /// Makes a setup necessary even if no node waits for one.
-    pub(super) fn request(&mut self) {
-        self.is_requested = true;
-    }
-
     /// Whether a requested setup has not begun yet.
     pub(super) fn is_requested(&self) -> bool {
-        self.is_requested
+        self.planned == Some(SetupReason::Requested)
     }
 
     /// When the next setup begins unless the nodes change. `None` if no setup is planned.
@@ -48,22 +55,23 @@ impl SetupSchedule {
         self.next_begin
     }
 
-    /// Returns whether a setup must begin now. Call this only while none is running.
-    pub(super) fn take_if_due(&mut self, nodes: NodeCounts, now: Instant) -> bool {
-        let is_needed = self.is_requested || nodes.awaiting_setup > 0;
-        let is_possible = is_needed && nodes.joined >= nodes.required;
+    /// Returns why a setup must begin now; `None` if none must. Call this only while none is running.
+    pub(super) fn take_if_due(&mut self, nodes: NodeCounts, now: Instant) -> Option<SetupReason> {
+        let awaited = (nodes.awaiting_setup > 0).then_some(SetupReason::AwaitedByNode);
+        let reason = self.planned.or(awaited);
+        let is_possible = reason.is_some() && nodes.joined >= nodes.required;
         self.possible_since = is_possible.then(|| self.possible_since.unwrap_or(now));
         self.next_begin = self
             .possible_since
             .map(|since| self.earliest_begin(nodes, since));
         if self.next_begin.is_none_or(|begin| now < begin) {
-            return false;
+            return None;
         }
         *self = Self {
             last_begin: Some(now),
             ..Self::default()
         };
-        true
+        reason
     }
 
     fn earliest_begin(&self, nodes: NodeCounts, possible_since: Instant) -> Instant {
@@ -73,7 +81,7 @@ impl SetupSchedule {
             possible_since
         };
         match self.last_end {
-            Some(end) if !self.is_requested => begin.max(end + REPEAT_PAUSE),
+            Some(end) if !self.is_requested() => begin.max(end + REPEAT_PAUSE),
             _ => begin,
         }
     }
@@ -102,25 +110,29 @@ mod tests {
     fn a_setup_needs_a_majority_and_waits_briefly_for_the_other_nodes() {
         let now = Instant::now();
         let mut schedule = SetupSchedule::default();
-        schedule.request();
-        assert!(!schedule.take_if_due(of_three(1, 1), now));
+        schedule.planned = Some(SetupReason::Requested);
+        assert!(schedule.take_if_due(of_three(1, 1), now).is_none());
         assert_eq!(schedule.next_begin(), None);
-        assert!(!schedule.take_if_due(of_three(2, 2), now));
-        assert!(schedule.take_if_due(of_three(2, 2), now + LATE_NODES_TIMEOUT));
+        assert!(schedule.take_if_due(of_three(2, 2), now).is_none());
+        assert!(
+            schedule
+                .take_if_due(of_three(2, 2), now + LATE_NODES_TIMEOUT)
+                .is_some()
+        );
     }
 
     #[test]
     fn a_setup_is_repeated_only_on_request_or_while_a_node_waits_for_it() {
         let now = Instant::now();
         let mut schedule = SetupSchedule::default();
-        assert!(schedule.take_if_due(of_three(3, 3), now));
+        assert!(schedule.take_if_due(of_three(3, 3), now).is_some());
         schedule.end(now);
-        assert!(!schedule.take_if_due(of_three(3, 1), now));
+        assert!(schedule.take_if_due(of_three(3, 1), now).is_none());
         let later = now + REPEAT_PAUSE;
-        assert!(!schedule.take_if_due(of_three(3, 0), later));
-        assert!(schedule.take_if_due(of_three(3, 1), later));
+        assert!(schedule.take_if_due(of_three(3, 0), later).is_none());
+        assert!(schedule.take_if_due(of_three(3, 1), later).is_some());
         schedule.end(later);
-        schedule.request();
-        assert!(schedule.take_if_due(of_three(3, 0), later));
+        schedule.planned = Some(SetupReason::Requested);
+        assert!(schedule.take_if_due(of_three(3, 0), later).is_some());
     }
 }

@@ -10,6 +10,7 @@ use chronik_model::{ClusterSpec, defaults};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
+use super::schedule::SetupReason;
 use super::{ApplyProject, SetupResult};
 use crate::api::{ClusterStatus, ControlError, ControlErrorCode, Problem, ProjectDocument};
 use crate::probe::loopback;
@@ -24,8 +25,7 @@ pub(super) struct SetupTask {
     pub id: SetupId,
     pub document: ProjectDocument,
     pub apply: ApplyProject,
-    /// Whether a command has asked for this setup. Otherwise the project is applied only if the metadata lacks it.
-    pub is_requested: bool,
+    pub reason: SetupReason,
     pub status: watch::Receiver<Arc<ClusterStatus>>,
 }
 
@@ -37,7 +37,8 @@ impl SetupTask {
         }
         loop {
             let was_complete = self.commit(SetupMarker::Begin(self.id)).await?;
-            if was_complete && !self.is_requested {
+            if was_complete && self.reason == SetupReason::AwaitedByNode {
+                // The node's report was out of date.
                 return Ok(Vec::new());
             }
             let warnings = self.apply().await?;

@@ -30,7 +30,7 @@ mod state_dir;
 mod tests;
 pub mod wait;
 
-pub use actor::{ApplyProject, SupervisorExit};
+pub use actor::{ApplyProject, SetupFailure, SupervisorExit};
 pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, BadSelector, ClientEffect, ClientFault, ClusterEvent,
     ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,

@@ -164,6 +164,16 @@ async fn a_cluster_that_has_lost_its_metadata_gets_the_project_that_was_applied_
 }
 
 #[test]
+fn reset_starts_the_nodes_of_a_cluster_that_has_lost_all_disks() {
+    let shop = Shop::new();
+    shop.write_file("");
+    shop.user.script(&format!(
+        "chronik-dev up -d; {LOSE_ALL_DISKS}; chronik-dev reset"
+    ));
+    assert_eq!(shop.user.script(VALUES), "1\n2\n3\n");
+}
+
+#[test]
 fn the_schemas_keep_their_ids_after_a_loss_of_the_metadata_and_a_restart() {
     let shop = Shop::new();
     shop.write_file("schemas.notes-value.file = 'text.avsc'");

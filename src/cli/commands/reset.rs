@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use chronik_model::configs::{DefaultValueInputs, broker_keys};
 use chronik_model::{ClusterSpec, Settings};
-use chronik_project::Project;
+use chronik_project::{Project, refuse_other_project};
 use chronik_supervisor::HealScope;
 use serde_json::json;
 
 use crate::cli::context::cluster::{Cluster, ClusterNameArgs, user_dirs};
 use crate::cli::context::project;
 use crate::cli::context::runtime::block_on;
+use crate::cli::context::target::Target;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome};
 use crate::cli::output::printer::Printer;
@@ -52,20 +53,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         // The cluster of a fault test was started in this way.
         project.allow_failover();
     }
-    let mut warnings = block_on(async {
-        let handle = cluster.connect().await?;
-        let document = project.document()?;
-        project::set_up(&project.declared_state(), &cluster, async |setup| {
-            handle.heal(HealScope::All).await?;
-            let warnings = setup.reset().await?;
-            handle.clear_traffic().await?;
-            if let Some(document) = document {
-                handle.remember_project(document).await?;
-            }
-            Ok(warnings)
-        })
-        .await
-    })?;
+    let mut warnings = block_on(reset(&project, &cluster))?;
     let wanted = Settings::parse_for(&spec.engine, project.settings.iter().map(String::as_str))
         .unwrap_or_default();
     warnings.extend(wanted.missing_in(&spec.settings).map(|(key, _)| {
@@ -81,6 +69,31 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         json!({ "cluster": cluster.name, "bootstrap": spec.bootstrap(), "topics": topics }),
     )
     .with_warnings(warnings))
+}
+
+/// Ends all faults, and replaces the cluster's data. Returns warnings for the user.
+async fn reset(project: &Project, cluster: &Cluster) -> Result<Vec<String>, Failure> {
+    let target = Target::from_cluster(cluster.clone()).await?;
+    let handle = cluster.connect().await?;
+    let document = project.document()?;
+    if let Some(path) = &project.path {
+        refuse_other_project(&user_dirs(), &cluster.name, path)?;
+    }
+    // This must come before the lock. If disks were lost, the nodes get ready only after a setup by the supervisor.
+    handle.heal(HealScope::All).await?;
+    let result = project::with_lock(&project.declared_state(), cluster, async |setup| {
+        let warnings = setup.reset().await?;
+        handle.clear_traffic().await?;
+        if let Some(document) = document {
+            handle.remember_project(document).await?;
+        }
+        Ok(warnings)
+    })
+    .await;
+    match result {
+        Ok(warnings) => Ok(warnings),
+        Err(error) => Err(project::explain(error, &target).await),
+    }
 }
 
 /// A test may have changed its directory, so the file of an ephemeral cluster counts more than the one found here.

@@ -4,7 +4,8 @@ use chronik_project::{
     DeclaredState, Mistake, MistakeKind, ProjectError, ProjectSetup, SetupError, SetupWarning,
 };
 use chronik_supervisor::{
-    ClusterName, ControlError, ControlErrorCode, DirectoryError, Problem, ProjectDocument, escape,
+    ClusterName, ControlError, ControlErrorCode, DirectoryError, Problem, ProjectDocument,
+    SetupFailure, escape,
 };
 
 use super::cluster::{Cluster, user_dirs};
@@ -33,14 +34,25 @@ pub(crate) fn cluster_name() -> Result<Option<ClusterName>, Failure> {
 pub(crate) async fn apply(
     name: ClusterName,
     document: ProjectDocument,
-) -> Result<Vec<String>, ControlError> {
-    let project = DeclaredState::from_document(&document).map_err(|error| {
-        ControlError::from_error(ControlErrorCode::SetupFailed, &error)
-            .with_problem(name.as_str(), Problem::OtherVersion)
+) -> Result<Vec<String>, SetupFailure> {
+    let project = DeclaredState::from_document(&document).map_err(|error| SetupFailure {
+        error: ControlError::from_error(ControlErrorCode::SetupFailed, &error)
+            .with_problem(name.as_str(), Problem::OtherVersion),
+        is_temporary: false,
     })?;
     let cluster = Cluster { name };
-    let applied = set_up(&project, &cluster, async |setup| setup.apply().await).await;
-    applied.map_err(|failure| setup_error(failure, &cluster))
+    let target = Target::from_cluster(cluster.clone()).await;
+    let target = target.map_err(|failure| SetupFailure {
+        error: setup_error(failure, &cluster),
+        is_temporary: true,
+    })?;
+    match with_lock(&project, &cluster, async |setup| setup.apply().await).await {
+        Ok(warnings) => Ok(warnings),
+        Err(error) => Err(SetupFailure {
+            is_temporary: error.is_temporary(),
+            error: setup_error(explain(error, &target).await, &cluster),
+        }),
+    }
 }
 
 /// The form of a failure that the supervisor can send to the command that waits for the setup.
@@ -65,23 +77,25 @@ fn setup_error(failure: Failure, cluster: &Cluster) -> ControlError {
 }
 
 /// Runs `work` with the exclusive right to set up the topics of a running cluster, and returns its warnings as text.
-pub(crate) async fn set_up(
+pub(crate) async fn with_lock(
     project: &DeclaredState,
     cluster: &Cluster,
     work: impl AsyncFnOnce(ProjectSetup<'_>) -> Result<Vec<SetupWarning>, SetupError>,
-) -> Result<Vec<String>, Failure> {
-    let target = Target::from_cluster(cluster.clone()).await?;
-    let failed = |error| setup_failure(error, &target);
-    let setup = ProjectSetup::lock(project, &user_dirs(), &cluster.name).await;
-    let mut failure = match work(setup.map_err(failed)?).await {
-        Ok(warnings) => return Ok(warnings.into_iter().map(warning_text).collect()),
-        Err(error) => failed(error),
-    };
-    if let Some(FullDisk { cause, hint }) = find_full_disk(cluster).await {
+) -> Result<Vec<String>, SetupError> {
+    let setup = ProjectSetup::lock(project, &user_dirs(), &cluster.name).await?;
+    Ok(work(setup).await?.into_iter().map(warning_text).collect())
+}
+
+/// Gives the error of a setup its exit code and advice. Names a full disk, because that makes any request fail.
+pub(crate) async fn explain(error: SetupError, target: &Target) -> Failure {
+    let mut failure = setup_failure(error, target);
+    if let Some(cluster) = &target.cluster
+        && let Some(FullDisk { cause, hint }) = find_full_disk(cluster).await
+    {
         failure.facts.push(cause);
         failure.hints.insert(0, hint);
     }
-    Err(failure)
+    failure
 }
 
 fn warning_text(warning: SetupWarning) -> String {

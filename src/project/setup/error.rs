@@ -37,6 +37,18 @@ pub enum SetupError {
     IncompleteReset(Box<Self>),
 }
 
+impl SetupError {
+    /// Whether the same setup may succeed later, because the cause is the state of the cluster and not the project.
+    pub fn is_temporary(&self) -> bool {
+        match self {
+            Self::Request { source, .. } => source.is_retriable(),
+            Self::Registry(RegistryCallError::Refused { status, .. }) => *status >= 500,
+            Self::Registry(RegistryCallError::Unreachable(_)) | Self::Locked => true,
+            _ => false,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub enum SetupWarning {
     /// A difference between the cluster and the file that only a reset removes.

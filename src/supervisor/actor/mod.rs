@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use self::context::ControlContext;
-pub use self::setup::ApplyProject;
+pub use self::setup::{ApplyProject, SetupFailure};
 use self::setup::{ClusterProject, SetupResult};
 use super::api::{
     ActiveFault, ClusterEvent, ClusterState, ClusterStatus, Command, CompletedPhase, ControlError,
@@ -61,7 +61,7 @@ pub(crate) enum Event {
     },
     /// A client fault may have hit its last request.
     ClientFaultsChanged,
-    /// The setup of the project has ended. `None` if it was canceled.
+    /// The setup of the project has ended. `None` if it was canceled, or was not needed.
     SetupEnded(Option<SetupResult>),
     /// A limit of the supervisor has refused something.
     LimitReached(Limit),

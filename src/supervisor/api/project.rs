@@ -22,7 +22,7 @@ pub enum SetupStatus {
         /// The differences between the project and the cluster that the setup could not remove.
         warnings: Vec<String>,
     },
-    /// The supervisor tries again if clients wait for the setup, or if a node was not ready at the time.
+    /// The supervisor tries again if clients wait for the setup, or if the cause is temporary.
     Failed {
         error: Box<ControlError>,
     },

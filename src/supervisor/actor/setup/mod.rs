@@ -24,7 +24,14 @@ use crate::api::{ClusterName, ControlError, ProjectDocument, SetupStatus};
 /// own, so it may block.
 pub type ApplyProject = fn(ClusterName, ProjectDocument) -> LocalBoxFuture<'static, SetupResult>;
 
-pub(crate) type SetupResult = Result<Vec<String>, ControlError>;
+pub(crate) type SetupResult = Result<Vec<String>, SetupFailure>;
+
+#[derive(Debug)]
+pub struct SetupFailure {
+    pub error: ControlError,
+    /// Whether the cause is the state of the cluster, such as a missing majority. The supervisor then tries again.
+    pub is_temporary: bool,
+}
 
 /// The project of a cluster, and the state of its setup.
 pub(super) struct ClusterProject {
@@ -81,7 +88,7 @@ impl Supervisor {
         });
         project.document = document;
         project.status = SetupStatus::Pending;
-        project.schedule.planned = Some(SetupReason::Requested);
+        project.schedule.request();
         if is_start {
             project.cancel_setup();
             project.setup_id = SetupId::random();
@@ -97,7 +104,7 @@ impl Supervisor {
         };
         project.document = document;
         if !project.is_running() && !project.schedule.is_requested() {
-            project.schedule.planned = None;
+            project.schedule.cancel_retry();
             project.status = SetupStatus::Complete {
                 warnings: Vec::new(),
             };
@@ -116,8 +123,8 @@ impl Supervisor {
         let Some(reason) = project.schedule.take_if_due(nodes, Instant::now()) else {
             return;
         };
-        // The status keeps an error while the supervisor tries again.
-        if !matches!(project.status, SetupStatus::Failed { .. }) {
+        // The status keeps the last result until a setup that no command waits for has one.
+        if reason == SetupReason::Requested {
             project.status = SetupStatus::Running;
         }
         let task = SetupTask {
@@ -133,7 +140,7 @@ impl Supervisor {
         self.tasks.spawn_blocking(move || {
             let result = Handle::current().block_on(cancel.run_until_cancelled(task.run()));
             // This fails only if the event loop has ended.
-            drop(events.blocking_send(Event::SetupEnded(result)));
+            drop(events.blocking_send(Event::SetupEnded(result.flatten())));
         });
     }
 
@@ -156,9 +163,8 @@ impl Supervisor {
         }
     }
 
-    /// Records the result of a setup, which is `None` if it was canceled. A failure ends a start that a command waits for.
+    /// Records the result of a setup, which is `None` if it was canceled or was not needed. A failure ends a start that a command waits for.
     pub(super) fn on_setup_ended(&mut self, result: Option<SetupResult>) {
-        let have_all_joined = self.count_nodes().joined == self.nodes.len();
         let project = self.project.as_mut().expect("a setup has a project");
         project.running = None;
         let took = project.schedule.end(Instant::now());
@@ -174,9 +180,16 @@ impl Supervisor {
                 project.status = SetupStatus::Complete { warnings };
                 self.registry_gate.send_replace(true);
             }
-            Err(error) if self.start.is_some() => self.stop_all(SupervisorExit::Failed(error)),
-            Err(error) => {
-                project.schedule.planned = (!have_all_joined).then_some(SetupReason::Retry);
+            Err(failure) if self.start.is_some() => {
+                self.stop_all(SupervisorExit::Failed(failure.error));
+            }
+            Err(SetupFailure {
+                error,
+                is_temporary,
+            }) => {
+                if is_temporary {
+                    project.schedule.plan_retry();
+                }
                 let text = format!("cannot apply chronik.toml: {}", error.message);
                 let is_new = !matches!(project.status, SetupStatus::Failed { .. });
                 project.status = SetupStatus::Failed {

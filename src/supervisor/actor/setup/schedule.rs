@@ -27,7 +27,7 @@ pub(super) struct NodeCounts {
 pub(super) enum SetupReason {
     /// A command has given the supervisor a project.
     Requested,
-    /// A setup has failed while nodes were not ready, which may have been the cause.
+    /// A setup has failed for a temporary reason.
     Retry,
     /// A node makes its clients wait.
     AwaitedByNode,
@@ -36,7 +36,7 @@ pub(super) enum SetupReason {
 #[derive(Debug, Default)]
 pub(crate) struct SetupSchedule {
     /// Why the next setup must run even if no node waits for one.
-    pub(super) planned: Option<SetupReason>,
+    planned: Option<SetupReason>,
     /// Since when a setup is needed, and enough nodes have joined.
     possible_since: Option<Instant>,
     next_begin: Option<Instant>,
@@ -45,6 +45,18 @@ pub(crate) struct SetupSchedule {
 }
 
 impl SetupSchedule {
+    pub(super) fn request(&mut self) {
+        self.planned = Some(SetupReason::Requested);
+    }
+
+    pub(super) fn plan_retry(&mut self) {
+        self.planned.get_or_insert(SetupReason::Retry);
+    }
+
+    pub(super) fn cancel_retry(&mut self) {
+        self.planned.take_if(|reason| *reason == SetupReason::Retry);
+    }
+
     /// Whether a requested setup has not begun yet.
     pub(super) fn is_requested(&self) -> bool {
         self.planned == Some(SetupReason::Requested)
@@ -110,7 +122,7 @@ mod tests {
     fn a_setup_needs_a_majority_and_waits_briefly_for_the_other_nodes() {
         let now = Instant::now();
         let mut schedule = SetupSchedule::default();
-        schedule.planned = Some(SetupReason::Requested);
+        schedule.request();
         assert!(schedule.take_if_due(of_three(1, 1), now).is_none());
         assert_eq!(schedule.next_begin(), None);
         assert!(schedule.take_if_due(of_three(2, 2), now).is_none());
@@ -132,7 +144,24 @@ mod tests {
         assert!(schedule.take_if_due(of_three(3, 0), later).is_none());
         assert!(schedule.take_if_due(of_three(3, 1), later).is_some());
         schedule.end(later);
-        schedule.planned = Some(SetupReason::Requested);
+        schedule.request();
         assert!(schedule.take_if_due(of_three(3, 0), later).is_some());
+    }
+
+    #[test]
+    fn a_retry_waits_for_a_majority_and_for_the_pause() {
+        let now = Instant::now();
+        let mut schedule = SetupSchedule::default();
+        schedule.request();
+        assert!(schedule.take_if_due(of_three(3, 0), now).is_some());
+        schedule.end(now);
+        schedule.plan_retry();
+        let later = now + REPEAT_PAUSE;
+        assert_eq!(schedule.take_if_due(of_three(3, 0), now), None);
+        assert_eq!(schedule.take_if_due(of_three(1, 0), later), None);
+        assert_eq!(
+            schedule.take_if_due(of_three(3, 0), later),
+            Some(SetupReason::Retry)
+        );
     }
 }

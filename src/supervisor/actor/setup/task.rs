@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::schedule::SetupReason;
-use super::{ApplyProject, SetupResult};
+use super::{ApplyProject, SetupFailure, SetupResult};
 use crate::api::{ClusterStatus, ControlError, ControlErrorCode, Problem, ProjectDocument};
 use crate::probe::loopback;
 
@@ -30,22 +30,28 @@ pub(super) struct SetupTask {
 }
 
 impl SetupTask {
-    /// Applies the project, and returns warnings for the user. Fails if the brokers reject a change or do not respond.
-    pub(super) async fn run(self) -> SetupResult {
-        if !self.spec.engine.is_built_in() {
-            return self.apply().await;
+    /// Applies the project, and returns the result. `None` if the report of a waiting node was out of date, so that there
+    /// is nothing to do.
+    pub(super) async fn run(self) -> Option<SetupResult> {
+        if self.spec.engine.is_built_in() {
+            self.apply_between_markers().await.transpose()
+        } else {
+            Some(self.apply().await)
         }
+    }
+
+    async fn apply_between_markers(&self) -> Result<Option<Vec<String>>, SetupFailure> {
         loop {
             let was_complete = self.commit(SetupMarker::Begin(self.id)).await?;
             if was_complete && self.reason == SetupReason::AwaitedByNode {
-                // The node's report was out of date.
-                return Ok(Vec::new());
+                return Ok(None);
             }
             let warnings = self.apply().await?;
             if self.commit(SetupMarker::End(self.id)).await? {
-                return Ok(warnings);
+                return Ok(Some(warnings));
             }
-            // The metadata was lost between the markers, so some of the changes may be missing.
+            // The metadata was lost between the markers, so some of the changes may be missing. Each further round needs
+            // another loss of disks.
         }
     }
 
@@ -59,7 +65,7 @@ impl SetupTask {
     }
 
     /// Commits a marker through any running node, and returns whether the setup is complete.
-    async fn commit(&self, marker: SetupMarker) -> Result<bool, ControlError> {
+    async fn commit(&self, marker: SetupMarker) -> Result<bool, SetupFailure> {
         let deadline =
             Instant::now() + defaults::ADMIN_TIMEOUT + self.spec.settings.election_delay();
         while Instant::now() < deadline {
@@ -71,8 +77,11 @@ impl SetupTask {
             sleep(RETRY_PAUSE).await;
         }
         let message = "a majority of the nodes no longer responds, so the setup from chronik.toml is not complete";
-        Err(ControlError::new(ControlErrorCode::SetupFailed, message)
-            .with_problem(&self.spec.name, Problem::ActionTimeout))
+        Err(SetupFailure {
+            error: ControlError::new(ControlErrorCode::SetupFailed, message)
+                .with_problem(&self.spec.name, Problem::ActionTimeout),
+            is_temporary: true,
+        })
     }
 
     fn running_metrics_ports(&self) -> Vec<u16> {

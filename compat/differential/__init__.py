@@ -6,6 +6,7 @@ topics.py, records.py, producers.py, groups.py, server_assigned.py, users.py   t
 acls.py         creates, describes and deletes ACLs
 principals.py   sends a request or an operation as a user to whom the ACLs apply
 user_requests.py   the requests of those users
+logins.py       their logins
 comparison.py   runs a sequence on both brokers
 search.py       draws sequences with Hypothesis, and shrinks those that differ
 deliberate.py   the differences that stay

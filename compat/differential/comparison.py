@@ -8,7 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from hypothesis import strategies as st
 
-from . import acls, groups, server_assigned, topics, user_requests, users  # noqa: F401 - they register operations.
+# These modules register operations.
+from . import acls, groups, logins, server_assigned, topics, user_requests, users  # noqa: F401
 from .client import OPERATIONS, Client, operation, until
 from .deliberate import DELIBERATE
 

@@ -14,8 +14,8 @@ from kio.schema.get_telemetry_subscriptions import v0 as subscriptions
 from kio.schema.push_telemetry import v0 as telemetry
 from kio.schema.share_group_heartbeat import v1 as share_heartbeat
 
-from . import acls, batches, groups, server_assigned, users
-from .client import PASSWORD, PendingResponse, error, log_in, mostly, until, versions
+from . import acls, batches, groups, server_assigned
+from .client import PendingResponse, error, mostly, until, versions
 from .principals import observe, request, user_operation
 from .producers import OLD, describe_transaction, identity, session_of
 from .records import EARLIEST, LATEST
@@ -473,29 +473,6 @@ def request_alter_quotas(client):
 @request("ApiVersions", 0, 4, "api_keys supported_features finalized_features finalized_features_epoch")
 def request_api_versions(client):
     return {"client_software_name": "differential", "client_software_version": "1"}
-
-
-@user_operation(
-    "SaslHandshake",
-    "SaslAuthenticate",
-    password=mostly(PASSWORD, "wrong"),
-    mechanism=mostly("PLAIN", "GSSAPI"),
-    version=versions(0, 2),
-)
-def request_login(client, user, password, mechanism, version):
-    with client.connect_to_sasl_port(user or "bob") as connection:
-        return {"error": log_in(connection, user or "unknown", password, mechanism, version)}
-
-
-@user_operation(
-    "SaslHandshake",
-    "SaslAuthenticate",
-    password=mostly(PASSWORD, "wrong"),
-    extensions=st.sampled_from(["", ",tokenauth=false", ",tokenauth=true", ",a=b=c", ",a", ",a=", ",1=a"]),
-)
-def request_scram_login(client, user, password, extensions):
-    host = user or "bob"
-    return {"error": users.log_in_with_scram(client, host, users.create_scram_user(client, host), password, extensions)}
 
 
 @user_operation("GetTelemetrySubscriptions", "PushTelemetry")

@@ -13,17 +13,13 @@ use tokio::net::TcpListener;
 const DISTANT_ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 
 /// Whether `listener` may serve a connection from `peer`. A listener on all addresses serves everyone, because the user has
-/// asked for that. Any other serves only this machine and its containers. Logs a refusal.
+/// asked for that. Any other serves only this machine and its containers. If the network of a peer cannot be determined, it is
+/// refused.
 pub(crate) fn is_served(listener: &TcpListener, peer: SocketAddr) -> bool {
-    let decision = listener
+    listener
         .local_addr()
-        .and_then(|address| may_serve(address, peer));
-    match &decision {
-        Ok(true) => {}
-        Ok(false) => tracing::warn!(%peer, "refused a client on another machine"),
-        Err(error) => tracing::warn!(%peer, %error, "refused a client whose network is unknown"),
-    }
-    decision.unwrap_or(false)
+        .and_then(|address| may_serve(address, peer))
+        .unwrap_or(false)
 }
 
 /// Fails if the interfaces or the routes cannot be read. Containers and their networks come and go, so both are read for each

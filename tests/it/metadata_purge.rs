@@ -150,7 +150,7 @@ fn repair_starts_without_topics_if_every_snapshot_of_the_metadata_is_damaged() {
         user.expect(
             "chronik-dev repair",
             0,
-            "the topics that this log lacks are lost",
+            "missing from this metadata log will be lost",
         );
         user.expect("chronik-dev repair --accept-loss", 0, "no topic is left");
         user.script("chronik-dev topic create old-1; echo new | chronik-dev produce old-1");

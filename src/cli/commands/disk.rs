@@ -59,7 +59,7 @@ enum DiskCommand {
     Lose(LossArgs),
     /// Corrupt the write-ahead log of a node that is down
     ///
-    /// The command flips one bit at a random position, and overwrites 4 KiB with zeros.
+    /// The command flips one bit, and overwrites 4 KiB with zeros.
     Damage(LossArgs),
 }
 
@@ -108,7 +108,8 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
             loss,
             DiskFault::Damage {
                 class: FileClass::Wal,
-                seed: rand::random(),
+                // Fixed, so that a test damages the same file in the same way each time.
+                seed: 1,
             },
         ),
     }

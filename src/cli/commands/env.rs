@@ -20,6 +20,7 @@ Exit codes:
 
 Examples:
   eval \"$(chronik-dev env)\"
+  eval \"$(SHELL=sh chronik-dev env)\"    # in a script that users of fish run too
   chronik-dev env | source    # in fish"
 )]
 pub(crate) struct Args {

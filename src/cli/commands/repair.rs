@@ -348,7 +348,7 @@ fn not_ready(cluster: &Cluster, message: String) -> Failure {
 fn shown(cluster: &Cluster, groups: &[StuckGroup], reports: &ReplicaReports) -> Outcome {
     let mut lines: Vec<String> = groups.iter().map(line).collect();
     if groups.iter().any(|stuck| stuck.group == "metadata") {
-        lines.push("note: the topics that this log lacks are lost. Other partitions may lose records too; the nodes can tell that only after the metadata is repaired".into());
+        lines.push("note: topics that are missing from this metadata log will be lost. The remaining topics may lose records too; the nodes can tell that only after the metadata is repaired".into());
     }
     lines.extend(unanswered_note(reports));
     let accept = cluster.command_line("repair --accept-loss");

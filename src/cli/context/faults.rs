@@ -11,7 +11,6 @@ use chronik_supervisor::{
     Role, RoleHolder, RoleMove, Selector, select,
 };
 use serde::Serialize;
-use serde_json::json;
 
 use super::cluster::Cluster;
 use crate::cli::output::outcome::{CommandResult, Failure, Outcome};
@@ -39,6 +38,15 @@ struct Injection {
     /// The ids of all faults of this command.
     fault_ids: Vec<FaultId>,
     /// All faults that are active now.
+    faults: Vec<ActiveFault>,
+}
+
+/// The JSON output of `heal`.
+#[derive(Serialize)]
+struct Healing {
+    /// The faults that this command has ended.
+    ended: Vec<ActiveFault>,
+    /// The faults that are still active.
     faults: Vec<ActiveFault>,
 }
 
@@ -140,7 +148,7 @@ fn describe_move(RoleMove { role, from, to }: &RoleMove) -> String {
     format!("{role}: {from} -> {to}")
 }
 
-/// The nodes do not notice a fault of their clients, of a node that is down, or of the speed of a disk.
+/// Only a fault of a link or a full disk makes the nodes elect other leaders.
 fn can_move_roles(fault: &Fault) -> bool {
     matches!(fault, Fault::Link(_) | Fault::Disk(_, DiskFault::Full))
 }
@@ -190,8 +198,11 @@ pub(crate) async fn heal(handle: &ClusterHandle, scope: HealScope) -> CommandRes
     } else {
         lines.join("\n")
     };
-    let data = json!({ "ended": ended, "faults": handle.quick_status().await?.faults });
-    Ok(Outcome::new(data)
+    let data = Healing {
+        ended,
+        faults: handle.quick_status().await?.faults,
+    };
+    Ok(Outcome::new(to_json(&data))
         .with_text(text)
         .with_warnings(loss.into_iter().chain(reaction.warnings).collect()))
 }

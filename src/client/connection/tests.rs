@@ -1,11 +1,12 @@
 //! Tests the connection against a peer whose bytes the test writes.
 
-use bytes::BufMut;
+use bytes::{Buf, BufMut, BytesMut};
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::{
     ApiKey, ApiVersionsRequest, ApiVersionsResponse, DeleteTopicsRequest,
 };
 use kafka_protocol::protocol::Encodable;
+use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
 use super::*;

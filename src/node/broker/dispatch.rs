@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_client::tls::{Stream, Transport};
-use chronik_model::{MissingFeature, Refusal};
+use chronik_model::Refusal;
 use chronik_protocol::api::supported_api;
 use chronik_protocol::frame::{self, FrameError, Request, RequestHead};
 use futures::FutureExt;
@@ -39,8 +39,6 @@ use crate::consumer_groups::{GroupClient, GroupCoordinators};
 
 /// A request that closes a fetch session is far smaller.
 const MAX_PREVIEW_BYTES: usize = 64 << 10;
-/// Fetch, which has the most versions, has fewer than 20.
-const MAX_PLAUSIBLE_VERSION: i16 = 100;
 const DENIED_WITHOUT_ACKS: &str = "an append with acks=0 was denied";
 /// The reason for closing a connection. All clients then try another broker, whatever they have asked for.
 const UNCONFIRMED_ACLS_REASON: &str =
@@ -135,7 +133,7 @@ impl FrameHandler for Dispatcher {
                 Ok(async move { task.unsupported_version(head) }.boxed())
             }
             Err(error) => {
-                if let Some(feature) = missing_feature(&error) {
+                if let Some(feature) = missing_features::of_frame(&error) {
                     self.context.refusals.report(Refusal::Unsupported(feature));
                 }
                 let response = frame::refuse_old_version(&frame)
@@ -149,20 +147,6 @@ impl FrameHandler for Dispatcher {
 
 fn is_api_versions(head: RequestHead) -> bool {
     head.api_key == ApiKey::ApiVersions as i16
-}
-
-/// `None` if the frame is no request of any Kafka client.
-fn missing_feature(error: &FrameError) -> Option<MissingFeature> {
-    let (FrameError::UnknownApi(head) | FrameError::UnsupportedVersion(head)) = error else {
-        return None;
-    };
-    let api = format!("{:?}", ApiKey::try_from(head.api_key).ok()?);
-    let version =
-        Some(head.api_version).filter(|version| (0..MAX_PLAUSIBLE_VERSION).contains(version))?;
-    Some(match supported_api(head.api_key) {
-        Some(supported) if version < supported.min => MissingFeature::OldVersion { api, version },
-        _ => MissingFeature::Request { api, version },
-    })
 }
 
 /// The error with its cause, for the log.

@@ -27,7 +27,7 @@ pub(super) async fn scram_credential(
 }
 
 /// Whether a Kafka client could log in with this password, by any mechanism of the cluster.
-pub(super) async fn is_right(cluster: &Cluster, user: &str, password: &str) -> bool {
+pub(super) async fn is_valid(cluster: &Cluster, user: &str, password: &str) -> bool {
     await_changes(cluster).await;
     for mechanism in cluster.spec().security.options.login_mechanisms() {
         let is_right = match stored_password(cluster, mechanism, user) {

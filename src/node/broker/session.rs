@@ -51,7 +51,7 @@ impl Session {
             let Some(user) = principal.strip_prefix("User:") else {
                 return false;
             };
-            if !passwords::is_right(cluster, user, password).await {
+            if !passwords::is_valid(cluster, user, password).await {
                 return false;
             }
         }

@@ -15,7 +15,7 @@ use super::connection::CloseReason;
 use super::limits::Limits;
 use crate::cluster::Cluster;
 
-/// The request timeout of most clients. They connect again after it, and the node cannot see that they have left.
+/// Most clients give up after this time. The node does not read a waiting connection, so it needs a timeout to close it.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct SetupGate {

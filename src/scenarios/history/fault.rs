@@ -102,14 +102,14 @@ impl RecordedFault {
 }
 
 impl fmt::Display for RecordedFault {
-    /// For example `kill node-1` or `cut node-1..node-2 node-2..node-1`.
+    /// For example `kill node-1` or `cut node-1->node-2 node-2->node-1`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.began.kind)?;
         for node in &self.began.nodes {
             write!(f, " {node}")?;
         }
         for (from, to) in &self.began.edges {
-            write!(f, " {from}..{to}")?;
+            write!(f, " {from}->{to}")?;
         }
         Ok(())
     }

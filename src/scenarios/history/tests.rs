@@ -249,7 +249,7 @@ fn lines(file: &[u8]) -> Vec<String> {
 fn a_history_round_trips_through_its_file() {
     let (history, file) = stored();
     assert_eq!(read_history(file.as_slice()).unwrap(), history);
-    assert_eq!(history.faults[0].to_string(), "cut node-1 node-1..node-2");
+    assert_eq!(history.faults[0].to_string(), "cut node-1 node-1->node-2");
     assert_eq!(history.name_of(PLACE), "orders-0");
 }
 

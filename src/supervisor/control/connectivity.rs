@@ -34,8 +34,10 @@ impl Connectivity<'_> {
 
     /// The best contact that any node has with a majority.
     pub(super) fn best_majority(&self) -> Contact {
-        let contacts = self.running().map(|node| self.with_majority(node.id));
-        contacts.max().unwrap_or(Contact::Broken)
+        self.running()
+            .map(|node| self.with_majority(node.id))
+            .max()
+            .unwrap_or(Contact::Broken)
     }
 
     /// Whether the faults let `node` keep or take the lead of a partition, or the role of a coordinator.
@@ -68,8 +70,10 @@ impl Connectivity<'_> {
     /// Returns the controller. Fails if there is none, or if it has lost the majority.
     pub(super) fn controller(&self) -> Result<NodeId, Unmet> {
         let has_majority = |node: &NodeId| self.with_majority(*node) != Contact::Broken;
-        let controller = self.0.controller().filter(has_majority);
-        controller.ok_or_else(|| unmet!("the majority has no controller"))
+        self.0
+            .controller()
+            .filter(has_majority)
+            .ok_or_else(|| unmet!("the majority has no controller"))
     }
 
     /// Checks that there is a controller, that it is not about to hand over to a node that reaches more nodes, and that

@@ -21,6 +21,7 @@ use crate::probe::ASK_AGAIN;
 use crate::wait::{Unmet, unmet};
 
 const NO_MAJORITY: &str = "no majority of the nodes is running and connected, so the cluster can elect no leader and accepts no writes";
+const UNCERTAIN_MAJORITY: &str = "the majority has a slow link or a starting node, so this command has not waited for new leaders";
 
 /// Returns when the cluster has reacted, or with a warning if it cannot or has not done so in time.
 pub(super) async fn wait(context: &ControlContext, watched: &[RoleHolder]) -> Reaction {
@@ -55,7 +56,15 @@ async fn check(
     }
     match connectivity.best_majority() {
         Contact::Broken => return Ok(warning(NO_MAJORITY.to_owned())),
-        Contact::Uncertain => return Ok(Reaction::default()),
+        Contact::Uncertain => {
+            let is_cut_off =
+                |holder: &RoleHolder| connectivity.with_majority(holder.node) == Contact::Broken;
+            return Ok(if watched.iter().any(is_cut_off) {
+                warning(UNCERTAIN_MAJORITY.to_owned())
+            } else {
+                Reaction::default()
+            });
+        }
         Contact::Working if has_reports => check_majority(context, &connectivity)?,
         Contact::Working => {}
     }
@@ -98,8 +107,11 @@ async fn new_holder(
         .running()
         .filter(|node| connectivity.with_majority(node.id) == Contact::Working)
         .map(async |node| roles::ask(role, &context.profile.on_loopback(node.ports.kafka)).await);
-    let responses = join_all(requests).await.into_iter();
-    let views: Vec<RoleView> = responses.flatten().flatten().collect();
+    let views: Vec<RoleView> = join_all(requests)
+        .await
+        .into_iter()
+        .filter_map(|response| response.ok()?)
+        .collect();
     let vacant = || unmet!("there is no {role}");
     let view = views.first().ok_or_else(vacant)?;
     let can_lead = |node: &NodeId| connectivity.can_lead(*node, view);

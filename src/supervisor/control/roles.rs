@@ -31,7 +31,7 @@ pub struct Selection {
 }
 
 /// Resolves `selector` in a running cluster. `any`, `follower`, `minority`, `majority` and `all` choose among the nodes
-/// that pass `is_candidate`. Fails as [`Selector::choose`] does.
+/// that pass `is_candidate`. Fails as [`Selector::resolve`] does.
 pub async fn select(
     selector: &Selector,
     status: &ClusterStatus,

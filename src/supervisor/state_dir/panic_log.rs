@@ -30,8 +30,8 @@ impl PanicLog {
 
     /// The names of the clusters that have panicked since they were last started, sorted. Some may no longer exist.
     pub fn clusters(user_dirs: &UserDirs) -> Vec<ClusterName> {
-        let files = std::fs::read_dir(user_dirs.panics_dir()).into_iter();
-        let mut names: Vec<ClusterName> = files
+        let mut names: Vec<ClusterName> = std::fs::read_dir(user_dirs.panics_dir())
+            .into_iter()
             .flatten()
             .filter_map(|file| {
                 let file = file.ok()?.file_name();
@@ -74,8 +74,10 @@ impl PanicLog {
 
     /// Adds the supervisor's panic to an error that says that the supervisor is gone, if a panic has ended it.
     pub fn explain(&self, error: ControlError) -> ControlError {
-        let exit = self.supervisor_exit().map(|panic| panic.to_string());
-        exit.into_iter().fold(error, ControlError::with_detail)
+        match self.supervisor_exit() {
+            Some(panic) => error.with_detail(panic.to_string()),
+            None => error,
+        }
     }
 
     /// The panic that has ended the supervisor, if one has.

@@ -1,15 +1,34 @@
-//! The APIs of features that this broker lacks: quotas (KIP-546) and share groups (KIP-932).
+//! The features that this broker lacks: quotas (KIP-546), share groups (KIP-932), and unsupported APIs and versions.
 
 use chronik_model::{MissingFeature, Refusal};
+use chronik_protocol::api::supported_api;
+use chronik_protocol::frame::FrameError;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterClientQuotasResponse, DescribeClientQuotasResponse,
+    AlterClientQuotasRequest, AlterClientQuotasResponse, ApiKey, DescribeClientQuotasResponse,
     ShareGroupHeartbeatResponse,
 };
 use kafka_protocol::protocol::StrBytes;
 
 use super::{HandlerContext, text};
+
+/// Fetch, which has the most versions, has fewer than 20.
+const MAX_PLAUSIBLE_VERSION: i16 = 100;
+
+/// The feature that a frame needs which could not be decoded. `None` if the frame is no request of any Kafka client.
+pub(crate) fn of_frame(error: &FrameError) -> Option<MissingFeature> {
+    let (FrameError::UnknownApi(head) | FrameError::UnsupportedVersion(head)) = error else {
+        return None;
+    };
+    let api = format!("{:?}", ApiKey::try_from(head.api_key).ok()?);
+    let version =
+        Some(head.api_version).filter(|version| (0..MAX_PLAUSIBLE_VERSION).contains(version))?;
+    Some(match supported_api(head.api_key) {
+        Some(supported) if version < supported.min => MissingFeature::OldVersion { api, version },
+        _ => MissingFeature::Request { api, version },
+    })
+}
 
 /// Handles DescribeClientQuotas: always succeeds and lists no quotas.
 pub(crate) fn describe_quotas() -> DescribeClientQuotasResponse {

@@ -272,7 +272,7 @@ async fn create_again_behind_cut(
     }
     let node = nodes[(run.plan.seed / 2) as usize % nodes.len()];
     run.step(&format!(
-        "creating a topic again while {leader}..{node} is cut"
+        "creating a topic again while the link from {leader} to {node} is cut"
     ));
     run.enter_fault_phase(Majority::Kept);
     let _exception = run.allow_stalls(OLD_METADATA);

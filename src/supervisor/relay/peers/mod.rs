@@ -10,7 +10,7 @@
 //! pings. These have a thread of their own, so that no ping waits behind replicated records.
 //!
 //! ```text
-//!            edge node-1 dials node-2          a cut 1..2 drops
+//!            edge node-1 dials node-2          a cut from 1 to 2 drops
 //! node-1 ──▶ relay ──▶ node-2                  the forward bytes here
 //! node-1 ◀── relay ◀── node-2
 //!            edge node-2 dials node-1

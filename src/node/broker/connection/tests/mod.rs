@@ -129,7 +129,7 @@ impl Echo {
     }
 }
 
-/// In a real node, any other panic would end the process.
+/// Without `contain`, this handler responds, and the test fails. In a real node, such a panic would end the process.
 fn panic_if_contained(body: &[u8]) -> Reply {
     assert!(!chronik_ports::panics::is_contained(), "a bug in a handler");
     answer(body)

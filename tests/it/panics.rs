@@ -107,6 +107,29 @@ fn a_scenario_fails_on_a_cluster_in_which_a_request_has_panicked() {
 }
 
 #[test]
+fn an_application_gets_no_verdict_on_a_cluster_in_which_a_request_has_panicked() {
+    let user = User::new();
+    let status = up(&user, "--nodes 1 --client-links");
+    user.script("chronik-dev produce orders --count 1");
+    cause_panic(search_port(&status, 1), "request");
+    user.expect("chronik-dev verdict", 70, "this test has no result");
+
+    let base: u16 = base().parse().unwrap();
+    let command = format!(
+        "curl -s http://localhost:{}/_panic/request || true",
+        base + 3
+    );
+    let run =
+        format!("CHRONIK_PANIC_ROUTES=1 chronik-dev run --port-base {base} -- sh -c '{command}'");
+    user.expect(
+        &run,
+        70,
+        "the supervisor panicked while it served a request",
+    );
+    user.take_panics();
+}
+
+#[test]
 fn a_test_fails_if_a_request_has_panicked_in_a_cluster_that_no_longer_exists() {
     let user = User::new();
     let status = up(&user, "--nodes 1 --ephemeral");

@@ -58,6 +58,7 @@ STEP is the kind of request: produce, fetch, offset-commit, txn-offset-commit or
 Exit codes: the exit code of CMD, or 128 + the signal that ended it. If CMD exits with 0:
   1    the verdict found an error
   7    UNKNOWN: too little evidence, for example because a fault did not hit CMD
+  70   a node or the supervisor has panicked, which is a bug in chronik-dev
 If CMD did not run:
   3    the cluster was not ready in time
   4    a node exited while starting
@@ -267,6 +268,8 @@ async fn within_cluster(
     outcome.data["exit_code"] = json!(exit.code);
     if exit.code != 0 {
         outcome.exit = Exit::Child(u8::try_from(exit.code).unwrap_or(u8::MAX));
+    } else {
+        launched.panics().require_empty()?;
     }
     Ok(outcome)
 }

@@ -190,7 +190,8 @@ impl ClusterHandle {
     }
 
     /// Returns the client traffic recorded by the relays, which are proxies between Kafka clients and nodes. Fails if
-    /// the cluster has no such relays, or the recording is unreadable.
+    /// the cluster has no such relays, or the recording is unreadable. Also fails after a panic in the cluster, so that no
+    /// verdict rests on its recording.
     pub async fn traffic(&self) -> Result<Traffic, ControlError> {
         let path: PathBuf = self.request(&Request::Traffic, READY_TIMEOUT).await?;
         let read = async {
@@ -198,8 +199,11 @@ impl ClusterHandle {
             tokio::fs::remove_file(&path).await?;
             rmp_serde::from_slice(&bytes).map_err(io::Error::other)
         };
-        read.await
-            .map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))
+        let traffic = read
+            .await
+            .map_err(|error| ControlError::from_error(ControlErrorCode::Precondition, &error))?;
+        self.panics.require_empty()?;
+        Ok(traffic)
     }
 
     /// Tests the network link between two nodes by sending a probe over it. Fails if the link's address is unknown, the

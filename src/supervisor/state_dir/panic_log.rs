@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::user_dirs::UserDirs;
 use super::{create_private, open_log};
-use crate::api::{ClusterName, ControlError, Panic};
+use crate::api::{ClusterName, ControlError, ControlErrorCode, Panic};
 
 /// Above this size, only fatal panics are added. A client may repeat a request that panics thousands of times a second.
 const MAX_BYTES: u64 = 64 << 10;
@@ -70,6 +70,19 @@ impl PanicLog {
             panics.push(panic);
         }
         panics
+    }
+
+    /// Fails if a process of the cluster has panicked. A test on such a cluster has no result, because its failure could
+    /// blame the user's application for our bug, and its success could hide one.
+    pub fn require_empty(&self) -> Result<(), ControlError> {
+        if self.read().is_empty() {
+            return Ok(());
+        }
+        let message = "this test has no result, because a node or the supervisor has panicked";
+        Err(ControlError::new(ControlErrorCode::Bug, message).hint(format!(
+            "this is a bug in chronik-dev: please report it with {}, and repeat the test on a restarted cluster",
+            self.path.display()
+        )))
     }
 
     /// Adds the supervisor's panic to an error that says that the supervisor is gone, if a panic has ended it.

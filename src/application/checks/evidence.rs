@@ -25,7 +25,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
     let is_silent = traffic
         .batches
         .iter()
-        .all(|batch| traffic.may_have_been_denied(batch))
+        .all(|batch| traffic.is_page(batch.client) || traffic.may_have_been_denied(batch))
         && traffic.fetches.iter().all(|fetch| fetch.records == 0);
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),

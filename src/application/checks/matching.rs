@@ -154,6 +154,16 @@ impl<'a> Matching<'a> {
                 }
             }
         }
+        // A topic that a client has deleted has no log that could say so.
+        let was_deleted = |side: &Side| {
+            let has_no_log = topics.logs.values().all(|log| !log.sides.contains(side));
+            has_no_log
+                && side
+                    .topic(|name| traffic.deleted_topics.contains(name))
+                    .is_some()
+        };
+        inputs.lacks_records |= was_deleted(&rule.input);
+        outputs.lacks_records |= rule.outputs.iter().any(was_deleted);
         Self {
             recording,
             rule,

@@ -42,6 +42,19 @@ fn records_that_the_page_has_deleted_do_not_count_as_lost() {
 }
 
 #[test]
+fn the_outputs_of_a_rule_do_not_count_as_lost_after_their_topic_was_deleted() {
+    let page = Page::start_recorded();
+    page.user.script(
+        "for topic in carts orders; do echo '{\"key\": \"1\", \"value\": 1}' | chronik-dev produce $topic --format json; done; \
+         chronik-dev consume carts --group shop --from-beginning",
+    );
+    let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> orders'";
+    page.user.expect(verdict, 0, "PASS");
+    page.change_orders("delete_topic");
+    page.user.expect(verdict, 7, "UNKNOWN");
+}
+
+#[test]
 fn the_recording_has_the_writes_of_the_page_but_not_its_reads_and_no_fault_hits_either() {
     let page = Page::start_recorded();
     page.user
@@ -54,7 +67,16 @@ fn the_recording_has_the_writes_of_the_page_but_not_its_reads_and_no_fault_hits_
     let found = page.send("GET /orders/_count", &[LOCAL], "");
     assert!(found.body.contains(r#""count":1"#), "{}", found.body);
 
-    let clients = page.passing_verdict()["clients"].take();
+    // The page is no part of the application, so its record is no evidence for a PASS.
+    let (code, mut envelope) = page.user.json(&["verdict"]);
+    assert_eq!(code, 7, "{envelope}");
+    let findings = &envelope["data"]["findings"];
+    assert_eq!(findings.as_array().unwrap().len(), 1, "{findings}");
+    assert!(
+        findings.to_string().contains("no client produced"),
+        "{findings}"
+    );
+    let clients = envelope["data"]["clients"].take();
     assert_eq!(clients.as_array().unwrap().len(), 1, "{clients}");
     assert_eq!(clients[0]["client_id"], "chronik-dev-page");
     assert_eq!([&clients[0]["acked"], &clients[0]["consumed"]], [1, 0]);

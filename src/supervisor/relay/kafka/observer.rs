@@ -408,7 +408,8 @@ impl ObservedRequest<'_> {
             ended: recorder.now(),
             result,
         };
-        if batch.acked_offset().is_some() || acks == 0 {
+        let is_written = batch.acked_offset().is_some() || acks == 0;
+        if is_written && !recorder.traffic().is_page(batch.client) {
             recorder.count_records(&batch.partition, batch.records.into());
         }
         recorder.record(size_of_val(batch.unacked_hashes()), |traffic| {

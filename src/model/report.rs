@@ -4,6 +4,8 @@
 //! The node's log goes to stderr, which the parent redirects to `node.log`. EOF on stdin asks the
 //! node to shut down.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use super::NodeId;
@@ -28,6 +30,10 @@ pub enum NodeReport {
     /// The last index of the metadata log that this node has applied.
     Applied {
         index: u64,
+    },
+    /// The broker configs that clients have set for this node or for all brokers, by name.
+    DynamicConfigs {
+        configs: BTreeMap<String, String>,
     },
     Serving,
     /// `/health/ready` reports ready.

@@ -6,10 +6,14 @@ use chronik_client::admin::{Admin, CoordinatorOf, group_id, topic_name};
 use chronik_client::transactions::init_request;
 use chronik_model::defaults::FIRST_FRAME_DEADLINE;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    DeleteTopicsRequest, JoinGroupRequest, MetadataRequest, TransactionalId,
+    DeleteTopicsRequest, IncrementalAlterConfigsRequest, JoinGroupRequest, MetadataRequest,
+    TransactionalId,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -189,6 +193,30 @@ fn up_and_status_show_each_remembered_setting_that_differs_from_its_default() {
         0,
         "--tls, num.partitions=4\n",
     );
+}
+
+#[tokio::test]
+async fn up_and_status_show_a_broker_config_that_a_client_has_set() {
+    const BROKER: i8 = 4;
+    let user = User::new();
+    let status = user.up(&["--nodes=1"]);
+    let broker = broker_at(status["bootstrap"].as_str().unwrap());
+    let config = AlterableConfig::default()
+        .with_name("message.max.bytes".into())
+        .with_value(Some("2000".into()));
+    let all_brokers = AlterConfigsResource::default()
+        .with_resource_type(BROKER)
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![all_brokers]);
+    let admin = Admin::connect(&broker, SOON).await.unwrap();
+    assert_eq!(
+        admin.call(request).await.unwrap().responses[0].error_code,
+        0
+    );
+    user.ok(&["down"]);
+    for command in ["chronik-dev up -d", "chronik-dev status"] {
+        user.expect(command, 0, "message.max.bytes=2000 (set by a client)");
+    }
 }
 
 #[test]

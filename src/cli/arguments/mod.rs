@@ -80,7 +80,7 @@ pub(super) enum Command {
     /// Resume paused nodes
     #[command(after_help = nodes::RESUME.short, after_long_help = nodes::RESUME.long)]
     Resume(nodes::UntimedArgs),
-    /// Inject network between nodes or for clients
+    /// Inject network faults between nodes or for clients
     Net(net::Args),
     /// Fill, damage or remove the disks of nodes
     Disk(disk::Args),

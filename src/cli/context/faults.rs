@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use chronik_client::BrokerProfile;
+use chronik_model::defaults::DEAD_AFTER;
 use chronik_model::{NodeId, show_duration};
 use chronik_supervisor::{
     ActionResult, ActiveFault, ClusterHandle, ClusterStatus, ControlError, ControlErrorCode,
-    DiskFault, Fault, FaultId, HealScope, InjectedFault, NodeAction, NodeView, Problem, Reaction,
-    Role, RoleHolder, RoleMove, Selector, select,
+    DiskFault, Fault, FaultId, HealScope, InjectedFault, LinkFault, NodeAction, NodeView, Problem,
+    Reaction, Role, RoleHolder, RoleMove, Selector, select,
 };
 use serde::Serialize;
 
@@ -100,11 +101,17 @@ impl FaultTarget {
             .zip(&injected)
             .map(|(fault, injected)| self.describe(fault, injected, duration))
             .collect();
-        let reaction = if faults.iter().any(can_move_roles) {
+        let mut reaction = if faults.iter().any(can_move_roles) {
             self.handle.await_reaction(self.watched).await?
         } else {
             Reaction::default()
         };
+        if self.status.engine.is_none() && faults.iter().any(may_look_like_an_outage) {
+            reaction.warnings.push(format!(
+                "nodes take a peer for down after {} without a ping, so leaders may still move after this command has returned",
+                show_duration(DEAD_AFTER)
+            ));
+        }
         lines.extend(reaction.moves.iter().map(describe_move));
         let data = Injection {
             id: injected[0].id,
@@ -151,6 +158,11 @@ fn describe_move(RoleMove { role, from, to }: &RoleMove) -> String {
 /// Only a fault of a link or a full disk makes the nodes elect other leaders.
 fn can_move_roles(fault: &Fault) -> bool {
     matches!(fault, Fault::Link(_) | Fault::Disk(_, DiskFault::Full))
+}
+
+/// The nodes may or may not count each other as down across such a slow link, so no command can wait for the result.
+fn may_look_like_an_outage(fault: &Fault) -> bool {
+    matches!(fault, Fault::Link(LinkFault::Slow { delay, .. }) if *delay >= DEAD_AFTER)
 }
 
 /// The number of requests after which `fault` ends by itself, if it has such a limit.

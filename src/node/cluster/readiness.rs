@@ -1,7 +1,9 @@
 //! Decides whether this node is ready, and reports the progress of its start to the parent process.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use chronik_model::configs::DynamicConfigs;
 use chronik_model::setup::AWAITED_SETUP;
 use chronik_model::{GroupId, NodeId, NodeReport};
 use tokio::sync::watch;
@@ -191,10 +193,11 @@ struct LastReport {
     linked: Option<Vec<NodeId>>,
     leader: Option<(Option<NodeId>, i32)>,
     applied: u64,
+    dynamic_configs: BTreeMap<String, String>,
 }
 
 impl LastReport {
-    /// Reports the links, the controller and the applied index to the parent process, each
+    /// Reports the links, the controller, the dynamic configs and the applied index to the parent process, each
     /// only if it has changed.
     fn update(&mut self, cluster: &Cluster) {
         let linked = cluster.connected_peers();
@@ -210,10 +213,27 @@ impl LastReport {
             report(&NodeReport::MetadataLeader { leader, term });
             self.leader = Some((leader, metadata.epoch));
         }
-        let applied = cluster.image().applied;
-        if applied > self.applied {
-            report(&NodeReport::Applied { index: applied });
-            self.applied = applied;
+        let image = cluster.image();
+        if image.applied > self.applied {
+            self.update_dynamic_configs(image.dynamic_configs(cluster.spec.node));
+            report(&NodeReport::Applied {
+                index: image.applied,
+            });
+            self.applied = image.applied;
+        }
+    }
+
+    fn update_dynamic_configs(&mut self, dynamic: DynamicConfigs<'_>) {
+        // A config of this broker replaces the one for all brokers.
+        let configs: BTreeMap<_, _> = dynamic
+            .all
+            .into_iter()
+            .chain(dynamic.broker)
+            .flat_map(Clone::clone)
+            .collect();
+        if configs != self.dynamic_configs {
+            self.dynamic_configs.clone_from(&configs);
+            report(&NodeReport::DynamicConfigs { configs });
         }
     }
 }

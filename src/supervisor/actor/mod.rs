@@ -15,6 +15,7 @@ mod readiness;
 mod setup;
 mod stopping;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -359,7 +360,7 @@ impl Supervisor {
                 .filter(|_| !is_own)
                 .map(String::from),
             storage_sync: is_own.then(|| self.spec.settings.sync_mode().name().into()),
-            settings: self.changed_settings.clone(),
+            settings: self.shown_settings(),
             leader: leader.map(|leader| leader.to_string()),
             term: self.leader.map(|(_, term)| term),
             took_ms: self.took.map(|took| took.as_secs_f64() * 1e3),
@@ -383,6 +384,22 @@ impl Supervisor {
         };
         status.update_remaining_times(Instant::now());
         status
+    }
+
+    /// See [`ClusterStatus::settings`].
+    fn shown_settings(&self) -> Vec<String> {
+        let dynamic: BTreeSet<String> = self
+            .nodes
+            .iter()
+            .filter(|node| node.state().can_answer())
+            .flat_map(|node| &node.observed.dynamic_configs)
+            .map(|(name, value)| format!("{name}={value} (set by a client)"))
+            .collect();
+        self.changed_settings
+            .iter()
+            .cloned()
+            .chain(dynamic)
+            .collect()
     }
 
     fn state(&self, nodes: &[NodeView]) -> ClusterState {

@@ -26,6 +26,8 @@ pub(crate) struct ObservedState {
     pub leader: Option<(NodeId, u64)>,
     /// The index of the last metadata entry that the node has applied.
     pub applied: Option<u64>,
+    /// See [`NodeReport::DynamicConfigs`].
+    pub dynamic_configs: BTreeMap<String, String>,
     /// Whether the node's Kafka port answers requests.
     pub serving: bool,
     pub has_been_ready: bool,
@@ -82,6 +84,7 @@ impl ObservedState {
                 self.leader = leader.map(|leader| (leader, term));
             }
             NodeReport::Applied { index } => self.applied = Some(index),
+            NodeReport::DynamicConfigs { configs } => self.dynamic_configs = configs,
             NodeReport::Serving => self.serving = true,
             NodeReport::Ready => {
                 self.ready = true;

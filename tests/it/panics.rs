@@ -110,7 +110,7 @@ fn a_scenario_fails_on_a_cluster_in_which_a_request_has_panicked() {
 fn an_application_gets_no_verdict_on_a_cluster_in_which_a_request_has_panicked() {
     let user = User::new();
     let status = up(&user, "--nodes 1 --client-links");
-    user.script("chronik-dev produce orders --count 1");
+    user.script("chronik-dev topic create orders; chronik-dev produce orders --count 1");
     cause_panic(search_port(&status, 1), "request");
     user.expect("chronik-dev verdict", 70, "this test has no result");
 

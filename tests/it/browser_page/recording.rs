@@ -45,8 +45,9 @@ fn records_that_the_page_has_deleted_do_not_count_as_lost() {
 fn the_outputs_of_a_rule_do_not_count_as_lost_after_their_topic_was_deleted() {
     let page = Page::start_recorded();
     page.user.script(
-        "for topic in carts orders; do echo '{\"key\": \"1\", \"value\": 1}' | chronik-dev produce $topic --format json; done; \
-         chronik-dev consume carts --group shop --from-beginning",
+        "chronik-dev topic create carts; \
+         for topic in carts orders; do echo '{\"key\": \"1\", \"value\": 1}' | chronik-dev produce $topic --format json; done; \
+         chronik-dev consume carts --group shop --from-beginning --max 1",
     );
     let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> orders'";
     page.user.expect(verdict, 0, "PASS");

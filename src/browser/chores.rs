@@ -41,11 +41,7 @@ enum ResetTarget {
 /// `POST /_ui/chores`.
 pub(super) async fn run(browser: Browser, request: Request) -> Result<Json<()>> {
     let chore = serde_json::from_slice(&json_body(request).await?)?;
-    let admin = match chore {
-        // A verdict would take the new offsets for commits of the group's consumers. `group reset` is not recorded either.
-        Chore::ResetGroup { .. } => browser.connect().await?,
-        _ => browser.connect_recorded().await?,
-    };
+    let admin = browser.connect_recorded().await?;
     match chore {
         Chore::CreateTopic { topic, partitions } => {
             let topic = NewTopic {

@@ -1,6 +1,7 @@
 //! A group should fetch each offset once, and commit past none that it has not fetched.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use chronik_supervisor::traffic::{FetchedRange, Partition, Traffic};
 
@@ -50,7 +51,10 @@ impl<'a> Fetches<'a> {
             client.repeated_records += again;
             client.repeats.extend((again > 0).then_some(fetch));
         }
-        for ((_, partition), fetched) in &mut all.by_group {
+        for ((group, partition), fetched) in &mut all.by_group {
+            for offsets in passed_on_request(traffic, group, partition) {
+                fetched.insert(&offsets);
+            }
             for offsets in topics.ignored_inputs.get(*partition).into_iter().flatten() {
                 fetched.insert(offsets);
             }
@@ -94,4 +98,28 @@ impl<'a> Fetches<'a> {
             });
         non_empty(gaps).map(ClientProblem::SkippedOffsets)
     }
+}
+
+/// The offsets that a group has passed because a user deleted their records, or reset the group.
+fn passed_on_request<'a>(
+    traffic: &'a Traffic,
+    group: &'a str,
+    partition: &'a Partition,
+) -> impl Iterator<Item = Range<i64>> + 'a {
+    let position_at = move |time| {
+        traffic
+            .fetches
+            .iter()
+            .filter(|fetch| fetch.partition == *partition && fetch.at < time)
+            .filter(|fetch| traffic.clients[fetch.client].groups.contains(group))
+            .map(|fetch| fetch.offsets.end)
+            .max()
+    };
+    traffic
+        .offset_changes
+        .iter()
+        .filter(move |change| change.partition == *partition)
+        .filter(move |change| change.group.as_deref().is_none_or(|only| only == group))
+        .filter_map(move |change| Some(position_at(change.at)?..change.offset))
+        .filter(|offsets| !offsets.is_empty())
 }

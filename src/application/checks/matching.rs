@@ -1,5 +1,6 @@
 //! Finds the input and the output records of a rule by their ids.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use chronik_supervisor::traffic::Partition;
@@ -58,6 +59,9 @@ pub(crate) struct Occurrence<'a> {
     pub offset: i64,
 }
 
+/// Names batches by their partitions and base offsets.
+type BatchOffsets<'a> = HashSet<(&'a Partition, i64)>;
+
 type OccurrencesById<'a> = IndexMap<RecordId<'a>, Vec<Occurrence<'a>>>;
 
 /// The ids on one side of a rule, in the order of partitions and offsets.
@@ -72,11 +76,22 @@ pub(crate) struct Occurrences<'a> {
 }
 
 impl<'a> Occurrences<'a> {
-    fn new(sides: &[Side], topics: &'a Topics) -> Self {
+    /// A record that a user has typed into the browser page is an input like any other, but no output of the application.
+    fn of_outputs(sides: &[Side], recording: &'a Recording) -> Self {
+        let traffic = &recording.traffic;
+        let of_page = traffic
+            .batches
+            .iter()
+            .filter(|batch| traffic.is_page(batch.client))
+            .filter_map(|batch| Some((&batch.partition, batch.acked_offset()?)));
+        Self::new(sides, &recording.topics, &of_page.collect())
+    }
+
+    fn new(sides: &[Side], topics: &'a Topics, excluded: &BatchOffsets<'_>) -> Self {
         let mut all = Self::default();
         for side in sides {
             for partition in topics.logs.keys() {
-                all.add_log(side, partition, topics);
+                all.add_log(side, partition, topics, excluded);
             }
             let lines = topics
                 .listings
@@ -102,13 +117,22 @@ impl<'a> Occurrences<'a> {
         all
     }
 
-    fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
+    fn add_log(
+        &mut self,
+        side: &Side,
+        partition: &'a Partition,
+        topics: &'a Topics,
+        excluded: &BatchOffsets<'_>,
+    ) {
         let log = &topics.logs[partition];
         let Some(index) = log.sides.iter().position(|own| own == side) else {
             return;
         };
         self.lacks_records |= !log.is_complete;
         for batch in &log.batches {
+            if excluded.contains(&(partition, batch.offset)) {
+                continue;
+            }
             let by_id = match batch.state {
                 BatchState::Committed => &mut self.committed,
                 BatchState::Open => &mut self.open,
@@ -143,11 +167,12 @@ impl<'a> Matching<'a> {
         let Recording {
             traffic, topics, ..
         } = recording;
-        let mut inputs = Occurrences::new(std::slice::from_ref(&rule.input), topics);
+        let mut inputs =
+            Occurrences::new(std::slice::from_ref(&rule.input), topics, &HashSet::new());
         // The numbers in the store of an amount are no ids.
         let mut outputs = Occurrences::default();
         if rule.amount.is_none() {
-            outputs = Occurrences::new(&rule.outputs, topics);
+            outputs = Occurrences::of_outputs(&rule.outputs, recording);
             if topics.shared_ids.contains(&rule.input) {
                 for events in inputs.committed.values_mut() {
                     events.drain(..events.len() - 1);
@@ -177,12 +202,23 @@ impl<'a> Matching<'a> {
     /// The outputs of the rule that no input has reached.
     pub(crate) fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
         self.rule.outputs.iter().filter(|side| {
-            let own = Occurrences::new(std::slice::from_ref(side), self.topics);
+            let own = Occurrences::of_outputs(std::slice::from_ref(side), self.recording);
             self.rule.amount.is_none()
                 && own
                     .committed
                     .keys()
                     .all(|id| !self.inputs.committed.contains_key(id))
+        })
+    }
+
+    /// Whether a user has reset the offsets of a group for the input of the rule.
+    pub(crate) fn was_input_reset(&self) -> bool {
+        self.recording.traffic.offset_changes.iter().any(|change| {
+            change.group.is_some()
+                && self
+                    .recording
+                    .sides(&change.partition)
+                    .contains(&self.rule.input)
         })
     }
 

@@ -27,7 +27,7 @@ use serde::Serialize;
 
 use self::fetches::Fetches;
 use self::matching::Matching;
-use self::problem::{ClientProblem, RuleProblem};
+use self::problem::{ClientProblem, Doubt, RuleProblem};
 use self::producer::{Producer, StoredRecords};
 use super::Recording;
 
@@ -89,6 +89,14 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+    let problems = compare_outputs(matching);
+    if !problems.is_empty() && matching.was_input_reset() {
+        return vec![RuleProblem::Undecided(Doubt::ResetGroup)];
+    }
+    problems
+}
+
+fn compare_outputs<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if matching.rule.amount.is_some() {
         return Vec::from_iter(amount::check(matching));
     }

@@ -405,6 +405,9 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::RemovedRecords => {
             "retention, compaction or a deletion has removed records before the check".into()
         }
+        Doubt::ResetGroup => format!(
+            "a group that reads {input} was reset in the browser page, so it may have skipped or repeated records on request"
+        ),
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
         ),

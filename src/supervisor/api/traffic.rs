@@ -29,6 +29,8 @@ pub struct Traffic {
     /// Fetches that returned records, and the first fetch at each new position.
     pub fetches: Vec<FetchedRange>,
     pub commits: Vec<CommittedOffset>,
+    #[serde(default)]
+    pub offset_changes: Vec<OffsetChange>,
     /// In the order of their results.
     #[serde(default)]
     pub transaction_ends: Vec<TransactionEnd>,
@@ -168,6 +170,18 @@ pub struct CommittedOffset {
     pub offset: i64,
     pub transactional: bool,
     /// When the request arrived.
+    pub at: Duration,
+}
+
+/// A request that changes where consumers continue, and that is not their own commit: a DeleteRecords, or the reset of a
+/// group in the browser page.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct OffsetChange {
+    /// `None` for a DeleteRecords, which concerns all groups.
+    pub group: Option<Arc<str>>,
+    pub partition: Partition,
+    /// The new committed offset, or the new log start offset.
+    pub offset: i64,
     pub at: Duration,
 }
 

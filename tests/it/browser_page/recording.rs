@@ -12,10 +12,20 @@ impl Page {
         Self::start_with("nodes = 1\n[topics.orders]", "--client-links")
     }
 
+    fn change(&self, chore: &Value) {
+        let response = self.send("POST /_ui/chores", &[LOCAL, JSON], &chore.to_string());
+        assert_eq!(response.status, 200, "{chore}: {}", response.body);
+    }
+
     fn change_orders(&self, action: &str) {
-        let chore = json!({ "action": action, "topic": "orders" }).to_string();
-        let response = self.send("POST /_ui/chores", &[LOCAL, JSON], &chore);
-        assert_eq!(response.status, 200, "{action}: {}", response.body);
+        self.change(&json!({ "action": action, "topic": "orders" }));
+    }
+
+    /// Writes two records, of which the group `shop` reads and commits one.
+    fn consume_half_of_orders(&self) {
+        self.user.script(
+            "seq 2 | chronik-dev produce orders; chronik-dev consume orders --group shop --from-beginning --max 1",
+        );
     }
 
     /// The verdict must be PASS, without any finding.
@@ -53,6 +63,51 @@ fn the_outputs_of_a_rule_do_not_count_as_lost_after_their_topic_was_deleted() {
     page.user.expect(verdict, 0, "PASS");
     page.change_orders("delete_topic");
     page.user.expect(verdict, 7, "UNKNOWN");
+}
+
+#[test]
+fn a_record_that_the_page_has_written_is_no_output_of_a_rule() {
+    let page = Page::start_recorded();
+    page.user.script(
+        "chronik-dev topic create carts; \
+         echo '{\"key\": \"1\", \"value\": 1}' | chronik-dev produce carts --format json; \
+         chronik-dev consume carts --group shop --from-beginning --max 1",
+    );
+    let typed = page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#);
+    assert_eq!(typed.status, 200);
+    let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> orders'";
+    page.user.expect(verdict, 1, "FAIL");
+}
+
+#[test]
+fn a_group_is_not_blamed_for_the_records_that_the_page_has_made_it_skip() {
+    let page = Page::start_recorded();
+    let chores = [
+        json!({ "action": "empty_topic", "topic": "orders" }),
+        json!({ "action": "reset_group", "group": "shop", "to": "latest" }),
+    ];
+    for chore in chores {
+        page.consume_half_of_orders();
+        page.user.script("seq 3 | chronik-dev produce orders");
+        page.change(&chore);
+        page.consume_half_of_orders();
+        let findings = page.user.data(&["verdict"])["findings"].to_string();
+        assert!(!findings.contains("skipped-offsets"), "{chore}: {findings}");
+    }
+}
+
+#[test]
+fn a_rule_is_undecided_after_the_page_has_made_its_group_skip_an_input() {
+    let page = Page::start_recorded();
+    page.user.script(
+        "chronik-dev topic create invoices; \
+         for key in 1 2; do echo '{\"key\": \"'$key'\", \"value\": 1}' | chronik-dev produce orders --format json; done; \
+         chronik-dev consume orders --group shop --from-beginning --max 1",
+    );
+    page.change(&json!({ "action": "reset_group", "group": "shop", "to": "latest" }));
+    let verdict = "chronik-dev verdict --settle 100ms --expect 'orders -> invoices'";
+    page.user
+        .expect(verdict, 7, "was reset in the browser page");
 }
 
 #[test]

@@ -66,8 +66,13 @@ impl TopicCopy {
             .commits
             .iter_mut()
             .map(|commit| &mut commit.partition);
+        let changed = traffic
+            .offset_changes
+            .iter_mut()
+            .map(|change| &mut change.partition);
         for partition in fetched
             .chain(committed)
+            .chain(changed)
             .filter(|partition| *partition.topic == *topic)
         {
             partition.topic = Arc::clone(&name);

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use chronik_protocol::records::{BatchHeader, Batches, Records};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    EndTxnRequest, FetchRequest, FetchResponse, ProduceRequest, RequestKind, ResponseKind,
-    TopicName,
+    DeleteRecordsResponse, EndTxnRequest, FetchRequest, FetchResponse, ProduceRequest, RequestKind,
+    ResponseKind, TopicName,
 };
 
 use super::denials::Sender;
@@ -17,8 +17,8 @@ use super::recorder::SharedRecorder;
 use super::result_codes::{ResultCode, api_of, result_codes};
 use super::rewrite::Rejection;
 use crate::api::traffic::{
-    BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, Partition, ProducerEpoch,
-    SentBatch, TransactionEnd, digest,
+    BatchResult, Client, CommittedOffset, FetchedRange, IncidentKind, OffsetChange, Partition,
+    ProducerEpoch, SentBatch, TransactionEnd, digest,
 };
 use crate::{FaultApi, FaultId};
 
@@ -326,6 +326,7 @@ impl ObservedRequest<'_> {
                     self.observer.recorder.lock().record_deletion(name);
                 }
             }
+            (_, ResponseKind::DeleteRecords(response)) => self.deleted_records(response),
             (Some(request), _) => self.committed(&request, &results),
             (None, _) => {}
         }
@@ -369,6 +370,24 @@ impl ObservedRequest<'_> {
             .recorder
             .lock()
             .record(0, |traffic| traffic.transaction_ends.push(end));
+    }
+
+    fn deleted_records(&self, response: &DeleteRecordsResponse) {
+        let mut recorder = self.observer.recorder.lock();
+        for topic in &response.topics {
+            for result in topic
+                .partitions
+                .iter()
+                .filter(|result| result.error_code == 0)
+            {
+                recorder.record_offset_change(OffsetChange {
+                    group: None,
+                    partition: partition(&topic.name, result.partition_index),
+                    offset: result.low_watermark,
+                    at: self.sent,
+                });
+            }
+        }
     }
 
     fn note_heartbeat(&self) {

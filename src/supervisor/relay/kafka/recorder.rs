@@ -12,7 +12,7 @@ use super::denials::DenialTracker;
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    Partition, Traffic, TransactionEnd,
+    OffsetChange, Partition, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -212,15 +212,27 @@ impl TrafficRecorder {
     }
 
     /// Records a consumer group's offset commit. Skips it if the offset equals the group's previous one for that
-    /// partition, because auto commit repeats the offsets of idle partitions.
+    /// partition, because auto commit repeats the offsets of idle partitions. A commit of the page is a reset.
     pub(crate) fn record_commit(&mut self, commit: CommittedOffset) {
         let key = (commit.group.clone(), commit.partition.clone());
-        if self.bytes >= MAX_BYTES
+        if self.traffic.is_page(commit.client) {
+            self.committed.remove(&key);
+            self.record_offset_change(OffsetChange {
+                group: Some(commit.group),
+                partition: commit.partition,
+                offset: commit.offset,
+                at: commit.at,
+            });
+        } else if self.bytes >= MAX_BYTES
             || self.committed.insert(key, commit.offset) != Some(commit.offset)
         {
             self.activity.commits += 1;
             self.record(commit.group.len(), |traffic| traffic.commits.push(commit));
         }
+    }
+
+    pub(crate) fn record_offset_change(&mut self, change: OffsetChange) {
+        self.record(0, |traffic| traffic.offset_changes.push(change));
     }
 
     /// Records that the last EndTxn request of a connection has now been delivered, and has succeeded.

@@ -22,7 +22,7 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::RequestFilter;
 
 /// All other requests and their responses pass without being decoded.
-const DECODED: [ApiKey; 14] = [
+const DECODED: [ApiKey; 15] = [
     ApiKey::ApiVersions,
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -34,6 +34,7 @@ const DECODED: [ApiKey; 14] = [
     ApiKey::ConsumerGroupHeartbeat,
     ApiKey::EndTxn,
     ApiKey::DeleteTopics,
+    ApiKey::DeleteRecords,
     ApiKey::OffsetCommit,
     ApiKey::TxnOffsetCommit,
     ApiKey::InitProducerId,

@@ -7,7 +7,7 @@ use chronik_client::admin::{BrokerAddresses, NewTopic};
 use chronik_model::{GroupId, NodeId};
 
 use crate::produce;
-use crate::support::cluster::{Cluster, Data, NODES, SOON};
+use crate::support::cluster::{Cluster, Data, NODES, SOON, fetch_node_status};
 use crate::support::user::{User, base};
 use crate::support::wait::until;
 
@@ -127,8 +127,23 @@ async fn topics_and_records_survive_a_lost_disk_and_a_kill_after_purges() {
     }
 }
 
-#[test]
-fn repair_starts_without_topics_if_every_snapshot_of_the_metadata_is_damaged() {
+/// A node purges its log once a second. Until then the log has all entries, and needs no snapshot.
+async fn wait_until_each_node_needs_its_snapshots(user: &User) {
+    let status = user.data(&["status"]);
+    for node in status["nodes"].as_array().unwrap() {
+        let port = node["ports"]["metrics"].as_u64().unwrap() as u16;
+        until("the metadata log is purged", async || {
+            let metadata = fetch_node_status(port).await?.metadata;
+            (metadata.log_start > 1)
+                .then_some(())
+                .ok_or(format!("{metadata:?}"))
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn repair_starts_without_topics_if_every_snapshot_of_the_metadata_is_damaged() {
     for nodes in [1, 3] {
         let user = User::new();
         let up = format!(
@@ -136,8 +151,10 @@ fn repair_starts_without_topics_if_every_snapshot_of_the_metadata_is_damaged() {
             base()
         );
         user.script(&format!(
-            "{up}; for number in $(seq 25); do chronik-dev topic create old-$number; done; chronik-dev down"
+            "{up}; for number in $(seq 25); do chronik-dev topic create old-$number; done"
         ));
+        wait_until_each_node_needs_its_snapshots(&user).await;
+        user.script("chronik-dev down");
         let snapshots = format!(
             "{}/node-*/data/groups/metadata/*.state*",
             user.cluster().display()

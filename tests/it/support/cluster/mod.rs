@@ -34,6 +34,14 @@ pub(crate) enum Data {
     Kept,
 }
 
+/// Fails if the node does not answer on its metrics port.
+pub(crate) async fn fetch_node_status(metrics_port: u16) -> Result<NodeStatus, String> {
+    let answer = http::get(local(metrics_port), "/status", SOON).await;
+    let (code, body) = answer.map_err(|error| error.to_string())?;
+    assert_eq!(code, 200, "/status on port {metrics_port}");
+    Ok(serde_json::from_slice(&body).expect("/status has the documented format"))
+}
+
 impl Cluster {
     /// Starts three nodes and returns when all are ready.
     pub(crate) async fn up(data: Data) -> Self {
@@ -109,11 +117,7 @@ impl Cluster {
 
     /// The status that the node itself reports on its metrics port.
     pub(crate) async fn node_status(&self, node: NodeId) -> Result<NodeStatus, String> {
-        let addr = local(self.launched.ports(node).metrics.unwrap());
-        let answer = http::get(addr, "/status", SOON).await;
-        let (code, body) = answer.map_err(|error| error.to_string())?;
-        assert_eq!(code, 200, "/status of {node}");
-        Ok(serde_json::from_slice(&body).expect("/status has the documented format"))
+        fetch_node_status(self.launched.ports(node).metrics.unwrap()).await
     }
 
     pub(crate) fn bootstrap(&self) -> Vec<BrokerAddress> {

@@ -71,10 +71,10 @@ export interface Cluster {
   /** Damages the write-ahead logs of nodes that are down. */
   damageDisk(selector: string): Promise<void>;
   /**
-   * Ends one fault. Without an id, ends all, and starts the nodes that are down.
+   * Ends one fault, or those in a list. Without an id, ends all, and starts the nodes that are down.
    * If attached, it leaves the faults of `run` and of other tests.
    */
-  heal(fault?: FaultId): Promise<void>;
+  heal(fault?: FaultId | FaultId[]): Promise<void>;
   /** Ends all faults, deletes all topics and groups, and sets up the declared topics again. Fails if attached. */
   reset(): Promise<void>;
   /** Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too. */

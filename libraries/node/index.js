@@ -131,7 +131,7 @@ class Cluster {
 
   async heal(fault) {
     if (fault !== undefined) {
-      await this.#healFault(fault);
+      for (const one of [fault].flat()) await this.#healFault(one);
     } else if (this.attached) {
       while (this.#ownFaults.length > 0) await this.#healFault(this.#ownFaults.pop());
     } else {

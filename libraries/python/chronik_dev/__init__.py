@@ -155,12 +155,13 @@ class Cluster:
         self.command("disk", "damage", selector)
 
     def heal(self, fault=None):
-        """Ends the fault with this id. Without one, ends all, and starts the nodes that are down.
+        """Ends the fault with this id, or those in a list of ids. Without any, ends all, and starts the nodes that are down.
 
         If attached, it leaves the faults of `run` and of other tests.
         """
         if fault is not None:
-            self._heal_fault(fault)
+            for one in fault if isinstance(fault, list) else [fault]:
+                self._heal_fault(one)
         elif self.attached:
             while self._own_faults:
                 self._heal_fault(self._own_faults.pop())

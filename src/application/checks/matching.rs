@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use chronik_supervisor::traffic::Partition;
+use chronik_supervisor::traffic::{OffsetChange, Partition};
 use indexmap::IndexMap;
 use uuid::Uuid;
 
@@ -78,13 +78,7 @@ pub(crate) struct Occurrences<'a> {
 impl<'a> Occurrences<'a> {
     /// A record that a user has typed into the browser page is an input like any other, but no output of the application.
     fn of_outputs(sides: &[Side], recording: &'a Recording) -> Self {
-        let traffic = &recording.traffic;
-        let of_page = traffic
-            .batches
-            .iter()
-            .filter(|batch| traffic.is_page(batch.client))
-            .filter_map(|batch| Some((&batch.partition, batch.acked_offset()?)));
-        Self::new(sides, &recording.topics, &of_page.collect())
+        Self::new(sides, &recording.topics, &batches_of_page(recording))
     }
 
     fn new(sides: &[Side], topics: &'a Topics, excluded: &BatchOffsets<'_>) -> Self {
@@ -160,6 +154,30 @@ impl<'a> Occurrences<'a> {
     }
 }
 
+/// The stored batches that the browser page has written. One that got no ack is recognized by its records.
+fn batches_of_page(
+    Recording {
+        traffic, topics, ..
+    }: &Recording,
+) -> BatchOffsets<'_> {
+    let mut offsets = BatchOffsets::new();
+    for sent in traffic
+        .batches
+        .iter()
+        .filter(|sent| traffic.is_page(sent.client))
+    {
+        let copy = || {
+            let stored = &topics.logs.get(&sent.partition)?.batches;
+            stored
+                .iter()
+                .find(|stored| stored.digests == sent.unacked_hashes())
+        };
+        let offset = sent.acked_offset().or_else(|| Some(copy()?.offset));
+        offsets.extend(offset.map(|offset| (&sent.partition, offset)));
+    }
+    offsets
+}
+
 impl<'a> Matching<'a> {
     /// Prepares to check an `--expect` rule against `recording`. Indexes the application's input and output records by
     /// the id that links them, such as the record key.
@@ -211,15 +229,19 @@ impl<'a> Matching<'a> {
         })
     }
 
-    /// Whether a user has reset the offsets of a group for the input of the rule.
-    pub(crate) fn was_input_reset(&self) -> bool {
-        self.recording.traffic.offset_changes.iter().any(|change| {
-            change.group.is_some()
-                && self
-                    .recording
-                    .sides(&change.partition)
-                    .contains(&self.rule.input)
-        })
+    /// The resets of groups that read the input of the rule.
+    pub(crate) fn input_resets(&self) -> impl Iterator<Item = &OffsetChange> {
+        self.recording
+            .traffic
+            .offset_changes
+            .iter()
+            .filter(|change| {
+                change.group.is_some()
+                    && self
+                        .recording
+                        .sides(&change.partition)
+                        .contains(&self.rule.input)
+            })
     }
 
     /// Whether two different input records have the same id, so that an output record with that id cannot be traced to

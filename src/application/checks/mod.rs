@@ -15,6 +15,7 @@ pub(crate) mod problem;
 mod producer;
 pub(crate) mod record_times;
 mod repair;
+mod reset;
 mod stuck;
 mod torn_transaction;
 mod unacked;
@@ -89,9 +90,11 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
-    let problems = compare_outputs(matching);
-    if !problems.is_empty() && matching.was_input_reset() {
-        return vec![RuleProblem::Undecided(Doubt::ResetGroup)];
+    let mut problems = compare_outputs(matching);
+    for problem in &mut problems {
+        if reset::explains(matching, problem) {
+            *problem = RuleProblem::Undecided(Doubt::ResetGroup);
+        }
     }
     problems
 }

@@ -72,7 +72,7 @@ fn page_routes(spec: &ClusterSpec) -> Router {
     } else {
         chronik_search::disabled_router()
     };
-    let advertised = spec.node_ids().map(|node| spec.port_in_metadata(node));
+    let advertised = spec.node_ids().map(|node| spec.advertised_port(node));
     let page = chronik_browser::router(&spec.name, brokers, advertised, registry);
     search.merge(page).merge(panics::routes_for_tests())
 }

@@ -97,17 +97,21 @@ fn a_group_is_not_blamed_for_the_records_that_the_page_has_made_it_skip() {
 }
 
 #[test]
-fn a_rule_is_undecided_after_the_page_has_made_its_group_skip_an_input() {
+fn a_reset_in_the_page_excuses_only_the_inputs_that_it_has_skipped() {
     let page = Page::start_recorded();
-    page.user.script(
-        "chronik-dev topic create invoices; \
-         for key in 1 2; do echo '{\"key\": \"'$key'\", \"value\": 1}' | chronik-dev produce orders --format json; done; \
-         chronik-dev consume orders --group shop --from-beginning --max 1",
-    );
-    page.change(&json!({ "action": "reset_group", "group": "shop", "to": "latest" }));
+    let produce = "chronik-dev produce orders -K :";
+    let consume = "chronik-dev consume orders --group shop --from-beginning --max 1";
     let verdict = "chronik-dev verdict --settle 100ms --expect 'orders -> invoices'";
+    page.user.script(&format!(
+        "chronik-dev topic create invoices; echo 1:a | chronik-dev produce invoices -K :; \
+         echo 1:a | {produce}; {consume}; echo 2:b | {produce}"
+    ));
+    page.change(&json!({ "action": "reset_group", "group": "shop", "to": "latest" }));
     page.user
         .expect(verdict, 7, "was reset in the browser page");
+    page.user
+        .script(&format!("echo 3:c | {produce}; {consume}"));
+    page.user.expect(verdict, 1, "lost");
 }
 
 #[test]

@@ -98,6 +98,9 @@ const TABLE: [Row; 68] = [
 /// Bugs that are tested with all of `scenario all`. Only its last scenarios detect them.
 const THROUGH_ALL: [&str; 2] = ["group-offset-rewinds", "fetch-past-high-watermark"];
 
+/// Bugs that give one term two leaders. openraft's own assertions may notice that too, and then end the node.
+const VOTES_TWICE: [&str; 2] = ["vote-after-disk-loss", "returning-replica-votes"];
+
 /// Time limit of a row.
 const WITHIN: Duration = Duration::from_mins(1);
 /// Number of scenarios that run at the same time.
@@ -136,8 +139,14 @@ fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
     if *scenario == "chaos" {
         words.extend(["--for", "10s"]);
     }
-    let (code, envelope) = User::new().json(&words);
+    let user = User::new();
+    let (code, envelope) = user.json(&words);
     let took = began.elapsed();
+    if VOTES_TWICE.contains(bug) {
+        let panics = user.take_panics();
+        let are_of_openraft = panics.lines().all(|panic| panic.contains("/openraft-"));
+        assert!(are_of_openraft, "{bug}: {panics}");
+    }
     let broken = broken(&envelope);
     let seconds = took.as_secs_f64();
     let line = format!("{bug} in {scenario}: exit {code} after {seconds:.1} s, {broken:?}");

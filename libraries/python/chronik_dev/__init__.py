@@ -155,7 +155,7 @@ class Cluster:
         self.command("disk", "damage", selector)
 
     def heal(self, fault=None):
-        """Ends the fault with this id, or those in a list of ids. Without any, ends all, and starts the nodes that are down.
+        """Ends the fault with this id, or those in a list. Without an id, ends all faults, and starts all nodes.
 
         If attached, it leaves the faults of `run` and of other tests.
         """

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use chronik_supervisor::{ClientEffect, FaultApi, RequestFilter};
-use kafka_protocol::ResponseError;
+use chronik_client::ErrorCode;
+use chronik_supervisor::{ClientEffect, FaultApi, KafkaError, RequestFilter};
 use serde::{Deserialize, Serialize};
 
 /// The default of Apache Kafka's `broker.session.timeout.ms`.
@@ -19,6 +19,18 @@ pub(crate) const STEPS: [FaultApi; 6] = [
     FaultApi::Fetch,
     FaultApi::JoinGroup,
 ];
+
+/// The other requests that a running client sends again and again.
+const FURTHER_STEPS: [FaultApi; 4] = [
+    FaultApi::Heartbeat,
+    FaultApi::ConsumerGroupHeartbeat,
+    FaultApi::AddPartitionsToTxn,
+    FaultApi::AddOffsetsToTxn,
+];
+
+/// One error, or the errors that one restart of a broker causes, in their order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ErrorSequence(Vec<KafkaError>);
 
 /// docs/applications.md explains each. None needs control of the application's input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +68,7 @@ impl RunFault {
         {
             all.extend([Self::LostResponse(step), Self::Retry(step)]);
         }
+        all.extend(FURTHER_STEPS.map(Self::Retry));
         all
     }
 
@@ -83,27 +96,72 @@ impl fmt::Display for RunFault {
     }
 }
 
+impl ErrorSequence {
+    /// Each error of a request alone, and then each with its sequels.
+    pub(crate) fn all_of(step: FaultApi) -> Vec<Self> {
+        let with_sequels = KafkaError::all_of(step).flat_map(|first| {
+            let sequels = first.sequels().into_iter();
+            sequels.map(move |sequel| Self([vec![first], sequel].concat()))
+        });
+        KafkaError::all_of(step)
+            .map(Self::from)
+            .chain(with_sequels)
+            .collect()
+    }
+
+    pub(crate) fn first(&self) -> KafkaError {
+        self.0[0]
+    }
+
+    pub(crate) fn sequel(&self) -> &[KafkaError] {
+        &self.0[1..]
+    }
+
+    /// Describes the fault for the report of a failure.
+    pub(crate) fn describe(&self) -> String {
+        let first = self.first();
+        let name = |error: &KafkaError| ErrorCode(error.injected.code).name();
+        let effect = if first.injected.is_executed {
+            "was executed, but got"
+        } else {
+            "got"
+        };
+        let mut sentences = vec![format!(
+            "One {} request {effect} {}. Kafka returns that when {}.",
+            first.api,
+            name(&first),
+            first.situation
+        )];
+        let later = self.sequel().iter();
+        sentences
+            .extend(later.map(|next| format!("The next {} request got {}.", next.api, name(next))));
+        sentences.join(" ")
+    }
+}
+
+impl From<KafkaError> for ErrorSequence {
+    fn from(error: KafkaError) -> Self {
+        Self(vec![error])
+    }
+}
+
+impl fmt::Display for ErrorSequence {
+    /// The names of the errors, with `+` between them.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.first())?;
+        self.sequel()
+            .iter()
+            .try_for_each(|next| write!(f, "+{}", ErrorCode(next.injected.code).name()))
+    }
+}
+
 /// Loses the response to one request of `step`. Of produce requests, it hits only those for the topic `output`.
 pub(crate) fn lost_response(step: FaultApi, output: Option<&str>) -> ClientEffect {
-    ClientEffect::LoseResponse(one_request(step, output))
-}
-
-/// Fails one request with an error that Apache Kafka returns for `step` during a failover, without executing it.
-pub(crate) fn retriable_error(step: FaultApi, output: Option<&str>) -> ClientEffect {
-    let error = match step {
-        FaultApi::Produce => ResponseError::NotEnoughReplicas,
-        FaultApi::Fetch => ResponseError::NotLeaderOrFollower,
-        _ => ResponseError::CoordinatorLoadInProgress,
-    };
-    ClientEffect::Fail(one_request(step, output), error.code())
-}
-
-fn one_request(api: FaultApi, output: Option<&str>) -> RequestFilter {
-    RequestFilter {
-        api,
+    ClientEffect::LoseResponse(RequestFilter {
         topic: output
-            .filter(|_| api == FaultApi::Produce)
+            .filter(|_| step == FaultApi::Produce)
             .map(String::from),
         count: Some(1),
-    }
+        ..RequestFilter::all(step)
+    })
 }

@@ -86,7 +86,9 @@ impl FindingKind {
     /// Without `--strict` and `--allow`.
     fn severity(self) -> Severity {
         match self {
-            Self::Denied
+            Self::LibraryDefect
+            | Self::WrongStartOffset
+            | Self::Denied
             | Self::Unacked
             | Self::Lost
             | Self::TornTransaction
@@ -104,6 +106,7 @@ impl FindingKind {
             Self::AbortedInput
             | Self::Duplicate
             | Self::SkippedOffsets
+            | Self::SecondInstance
             | Self::WeakAcks
             | Self::NotTested
             | Self::NoIdempotence => Severity::Warning,
@@ -130,6 +133,7 @@ impl Severity {
 #[serde(rename_all = "kebab-case")]
 pub enum FindingKind {
     Denied,
+    LibraryDefect,
     Unacked,
     #[value(skip)]
     Lost,
@@ -147,6 +151,7 @@ pub enum FindingKind {
     WrongAmount,
     #[value(skip)]
     OutOfOrder,
+    WrongStartOffset,
     #[value(skip)]
     RebalanceLoop,
     StuckGroup,
@@ -156,6 +161,7 @@ pub enum FindingKind {
     Duplicate,
     ConsumedAgain,
     SkippedOffsets,
+    SecondInstance,
     EarlyCommit,
     WeakAcks,
     NoIdempotence,

@@ -10,6 +10,7 @@ mod command;
 pub mod crash_test;
 pub mod fault;
 pub mod finding;
+mod known_defects;
 mod late_output;
 mod outcome;
 mod postgres;
@@ -104,6 +105,12 @@ impl Recording {
         let clients = (traffic.batches.iter().map(|batch| batch.client))
             .chain(traffic.fetches.iter().map(|fetch| fetch.client))
             .chain(traffic.commits.iter().map(|commit| commit.client))
+            .chain(
+                traffic
+                    .resumptions
+                    .iter()
+                    .map(|resumption| resumption.client),
+            )
             .chain(traffic.incidents.iter().map(|incident| incident.client));
         (clients.max() < Some(traffic.clients.len())).then_some(recording)
     }

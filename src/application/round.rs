@@ -9,6 +9,7 @@ use chronik_report::Conclusion;
 use serde::{Deserialize, Serialize};
 
 use crate::crash_test::Round;
+use crate::known_defects::FoundDefect;
 use chronik_model::rule::Side;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -24,6 +25,10 @@ pub struct CrashTestResult {
     pub untested_stores: Vec<Side>,
     /// Why a failure may not be the service's mistake. Its verdict is then unknown.
     pub doubt: Option<String>,
+    /// The known defects of client libraries that the rounds have met.
+    pub(crate) defects: Vec<FoundDefect>,
+    /// What went wrong beside a second instance, if that is only a warning.
+    pub second_instance: Option<String>,
     /// The lines of `chronik.toml` for the feed and the rules, if the test has guessed the rules.
     pub guess: Option<Vec<String>>,
     /// By the port of a dependency: the times of the service's messages to it.
@@ -36,6 +41,17 @@ pub struct RoundResult {
     pub status: RoundStatus,
     /// Zero for a round that has not run.
     pub took: Duration,
+    /// For a sweep that has not passed: the round for the one error that caused this.
+    pub fault: Option<Round>,
+    /// The last lasting fault of the round, if it ended without an exit or a dead letter.
+    pub outage: Option<SurvivedOutage>,
+}
+
+/// How long the writes of a service have failed.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct SurvivedOutage {
+    pub time: Duration,
+    pub attempts: u32,
 }
 
 /// Each but the first has its reason.
@@ -47,6 +63,10 @@ pub enum RoundStatus {
     NotTested(String),
     /// The rules hold, but the fault did not hit the service.
     Missed(String),
+    /// The round has found something that is only a warning.
+    Warned(String),
+    /// The round has met a known defect of a client library that is an error. The test goes on.
+    LibraryDefect(String),
     Undecided(String),
     Failed(String),
 }
@@ -55,9 +75,11 @@ impl RoundStatus {
     /// Whether this crash test round counts as passed, failed or unknown. One that was not tested adds a finding.
     pub fn conclusion(&self) -> Conclusion {
         match self {
-            Self::Passed | Self::NotApplicable(_) | Self::NotTested(_) => Conclusion::Pass,
+            Self::Passed | Self::NotApplicable(_) | Self::NotTested(_) | Self::Warned(_) => {
+                Conclusion::Pass
+            }
             Self::Missed(_) | Self::Undecided(_) => Conclusion::Unknown,
-            Self::Failed(_) => Conclusion::Fail,
+            Self::Failed(_) | Self::LibraryDefect(_) => Conclusion::Fail,
         }
     }
 
@@ -67,6 +89,11 @@ impl RoundStatus {
         matches!(self, Self::Undecided(_) | Self::Failed(_))
     }
 
+    /// Whether the fault of the round has caused this status, so that the round alone can repeat it.
+    pub fn blames_the_fault(&self) -> bool {
+        self.ends_the_test() || matches!(self, Self::LibraryDefect(_))
+    }
+
     /// The status of a round with two parts.
     #[must_use]
     pub(crate) fn or_worse(self, later: Self) -> Self {
@@ -74,6 +101,7 @@ impl RoundStatus {
             (
                 status.conclusion(),
                 status.ends_the_test(),
+                matches!(status, Self::NotTested(_)),
                 *status != Self::Passed,
             )
         };
@@ -84,11 +112,12 @@ impl RoundStatus {
         }
     }
 
-    /// `pass`, `skipped`, `untested`, `unknown` or `fail`.
+    /// `pass`, `skipped`, `untested`, `warning`, `unknown` or `fail`.
     pub fn name(&self) -> &'static str {
         match self {
             Self::NotApplicable(_) => "skipped",
             Self::NotTested(_) => "untested",
+            Self::Warned(_) => "warning",
             other => other.conclusion().name(),
         }
     }
@@ -100,6 +129,8 @@ impl RoundStatus {
             Self::NotApplicable(why)
             | Self::NotTested(why)
             | Self::Missed(why)
+            | Self::Warned(why)
+            | Self::LibraryDefect(why)
             | Self::Undecided(why)
             | Self::Failed(why) => why,
         }
@@ -107,6 +138,22 @@ impl RoundStatus {
 }
 
 impl RoundResult {
+    /// The result of a round that has not run.
+    pub(crate) fn new(round: Round, status: RoundStatus) -> Self {
+        Self {
+            round,
+            status,
+            took: Duration::ZERO,
+            fault: None,
+            outage: None,
+        }
+    }
+
+    /// The smallest round that repeats this result.
+    pub fn narrowest(&self) -> Round {
+        self.fault.unwrap_or(self.round)
+    }
+
     pub(crate) fn is_passed_kill_before_produce(&self) -> bool {
         self.round.is_kill_before_produce() && self.status == RoundStatus::Passed
     }

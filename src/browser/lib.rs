@@ -53,18 +53,18 @@ struct Browser {
     workers: WorkerThreads,
 }
 
-/// The routes of the page and its data. `brokers` must list all brokers, node 1 first, and `advertised_ports` the port
-/// that each of them names in its metadata.
+/// The routes of the page and its data. `brokers` must list all brokers, node 1 first, and `client_ports` the port
+/// at which clients reach each of them.
 pub fn router(
     cluster_name: &str,
     brokers: BrokerAddresses,
-    advertised_ports: impl IntoIterator<Item = u16>,
+    client_ports: impl IntoIterator<Item = u16>,
     registry: Option<RegistryClient>,
 ) -> Router {
     let recorded = brokers
         .all()
         .iter()
-        .zip(advertised_ports)
+        .zip(client_ports)
         .map(|(broker, port)| {
             let mut profile = broker.profile().clone();
             profile.client_id = PAGE_CLIENT_ID;

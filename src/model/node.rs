@@ -36,6 +36,8 @@ pub struct NodeSpec {
     pub ports: NodePorts,
     /// The ports of all nodes, node 1 first. Search and the browser page use them to bypass the relays.
     pub all_ports: Vec<NodePorts>,
+    /// For each node, the port of its relay, or its Kafka port if it has none. The browser page writes through these.
+    pub client_ports: Vec<u16>,
     /// The port that this node advertises for itself, if it is not its Kafka port.
     pub advertised_port: Option<u16>,
     /// All other nodes. A cluster never gains or loses nodes.
@@ -56,16 +58,6 @@ impl NodeSpec {
         ids.push(self.node);
         ids.sort_unstable();
         ids
-    }
-
-    /// The port that this node advertises for each node, node 1 first.
-    pub fn advertised_ports(&self) -> Vec<u16> {
-        let own = self.advertised_port.unwrap_or(self.ports.kafka);
-        let port_of = |node| {
-            let peer = self.peers.iter().find(|peer| peer.id == node);
-            peer.map_or(own, |peer| peer.kafka_port)
-        };
-        self.node_ids().into_iter().map(port_of).collect()
     }
 
     /// Number of nodes that form a majority of the cluster.

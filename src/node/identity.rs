@@ -222,6 +222,7 @@ mod tests {
             node: NodeId(node),
             parent_pid: None,
             advertised_port: None,
+            client_ports: Vec::new(),
             all_ports: Vec::new(),
             ports: NodePorts {
                 kafka: 1,

@@ -85,6 +85,8 @@ pub struct Project {
     pub also: Vec<String>,
     pub reset: Option<String>,
     pub timeout: Option<Duration>,
+    pub outage: Option<Duration>,
+    pub instances: Option<NonZeroU32>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -34,11 +34,12 @@ pub use actor::{ApplyProject, SetupFailure, SupervisorExit};
 pub use api::{
     ActionResult, ActiveFault, AwaitedNodes, BadSelector, ClientEffect, ClientFault, ClusterEvent,
     ClusterName, ClusterState, ClusterStatus, CompletedPhase, ControlError, ControlErrorCode,
-    DataLocation, DependencyFault, DiskFault, Fault, FaultApi, FaultId, Features, FileClass,
-    HealScope, InjectedFault, LastErrors, LaunchRequest, LinkFault, NodeAction, NodePartitionStats,
-    NodeState, NodeView, Panic, Problem, ProcessExit, ProcessFault, ProjectDocument, ReachedLimit,
-    Reaction, RecentRefusal, RequestFilter, Role, RoleHolder, RoleMove, Selector, ServiceFault,
-    SetupStatus, StartPhase, escape, is_error, last_line, traffic,
+    DataLocation, DependencyFault, DiskFault, ErrorPlace, Fault, FaultApi, FaultId, Features,
+    FileClass, HealScope, InjectedError, InjectedFault, KafkaError, LastErrors, LaunchRequest,
+    LinkFault, NodeAction, NodePartitionStats, NodeState, NodeView, Panic, Problem, ProcessExit,
+    ProcessFault, ProjectDocument, ReachedLimit, Reaction, RecentRefusal, RequestFeature,
+    RequestFilter, Role, RoleHolder, RoleMove, Selector, ServiceFault, SetupStatus, Situation,
+    StartPhase, escape, is_error, last_line, traffic,
 };
 pub use control::roles::{Selection, select};
 pub use engine::installation;

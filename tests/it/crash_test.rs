@@ -23,6 +23,15 @@ const PRODUCER_ROUNDS: &[RoundEvidence] = &[
     ("retry-produce", "NOT_ENOUGH_REPLICAS"),
     ("leader-kill", "kill node-"),
 ];
+const BATCH_ROUNDS: &[RoundEvidence] = &[
+    ("produce-outage", "NOT_ENOUGH_REPLICAS"),
+    ("batch-too-large", "MESSAGE_TOO_LARGE"),
+];
+const BURST_ROUNDS: &[RoundEvidence] = &[("burst", "NOT_LEADER_OR_FOLLOWER")];
+const COMMIT_ROUNDS: &[RoundEvidence] = &[
+    ("refused-commit", "hold offset-commit"),
+    ("coordinator-kill", "kill node-"),
+];
 const CONSUMER_ROUNDS: &[RoundEvidence] = &[
     ("sigterm", "app-exit"),
     ("aborted-input", "hold fetch"),
@@ -110,6 +119,37 @@ fn a_correct_producer_passes_the_rounds_that_hit_its_writes() {
 }
 
 #[test]
+fn a_correct_producer_passes_the_rounds_that_refuse_its_batches() {
+    assert_passes(&User::new(), COPIES_ALL, COPY_RULE, BATCH_ROUNDS);
+}
+
+#[test]
+fn a_correct_producer_passes_a_burst() {
+    assert_passes(&User::new(), COPIES_ALL, COPY_RULE, BURST_ROUNDS);
+}
+
+/// After MESSAGE_TOO_LARGE in the sweep, `produce` sends each record alone.
+#[test]
+fn a_round_for_batches_does_not_apply_to_a_service_that_has_stopped_sending_them() {
+    let options = [
+        "--feed=a",
+        COPY_RULE,
+        "--only=retry-produce,batch-too-large",
+    ];
+    let (_, verdict) = crash_test(&User::new(), &options, COPIES_ALL);
+    assert_eq!(
+        verdict["data"]["rounds"][2]["reason"],
+        "the service sends each output in a batch of its own",
+        "{verdict}"
+    );
+}
+
+#[test]
+fn a_correct_consumer_passes_the_rounds_that_hit_its_commits() {
+    assert_passes(&User::new(), SINK, SINK_RULE, COMMIT_ROUNDS);
+}
+
+#[test]
 fn a_correct_consumer_passes_the_rounds_that_restart_it() {
     assert_passes(&User::new(), SINK, SINK_RULE, CONSUMER_ROUNDS);
 }
@@ -132,13 +172,18 @@ fn a_correct_consumer_passes_the_rounds_with_bad_inputs() {
 fn each_kind_of_round_has_a_test() {
     let rows = [
         PRODUCER_ROUNDS,
+        BATCH_ROUNDS,
+        BURST_ROUNDS,
+        COMMIT_ROUNDS,
         CONSUMER_ROUNDS,
         BAD_INPUT_ROUNDS,
         REBALANCE_ROUNDS,
         DEPENDENCY_ROUNDS,
     ]
     .concat();
-    let names = rows.iter().map(|(name, _)| *name).chain(["no-fault"]);
+    // No command writes transactions, so `compat/run client-faults` tests `txn-coordinator-kill` with real clients.
+    let others = ["no-fault", "txn-coordinator-kill"];
+    let names = rows.iter().map(|(name, _)| *name).chain(others);
     let kinds: Vec<_> = names
         .map(|name| name.parse::<Round>().unwrap().kind())
         .collect();

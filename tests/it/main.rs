@@ -32,6 +32,7 @@ mod group;
 mod hostile;
 mod identity;
 mod imports;
+mod injected_errors;
 mod leader_epochs;
 mod lifecycle;
 mod limits;

@@ -37,12 +37,12 @@ impl<'a> LastAcks<'a> {
 }
 
 /// By producer, partition and sequence number: the first batch that a broker may have stored.
-pub(super) struct FirstBatchBySequence<'a>(
+pub(crate) struct FirstBatchBySequence<'a>(
     HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>,
 );
 
 impl<'a> FirstBatchBySequence<'a> {
-    pub(super) fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
+    pub(crate) fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
         let not_rejected = batches.rev().filter(|batch| {
             batch.first_digest.is_some()
                 && !matches!(batch.result, BatchResult::Unacked { error: Some(_), .. })
@@ -57,7 +57,7 @@ impl<'a> FirstBatchBySequence<'a> {
     }
 
     /// Whether other records have had the sequence number of `batch`. A broker takes it for their retry (KIP-98).
-    pub(super) fn is_reuse(&self, batch: &'a SentBatch) -> bool {
+    pub(crate) fn is_reuse(&self, batch: &'a SentBatch) -> bool {
         let first = batch
             .producer
             .and_then(|producer| self.0.get(&(producer, &batch.partition, batch.sequence)));

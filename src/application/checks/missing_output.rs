@@ -72,10 +72,19 @@ pub(super) fn losses<'a>(
         inputs,
     });
     let unwritten = non_empty(unwritten).map(|inputs| RuleProblem::Lost {
-        repair: repair(matching, inputs[0]),
+        repair: repair(matching, first_fetched(matching, &inputs)),
         inputs,
     });
     gone.into_iter().chain(unwritten).collect()
+}
+
+/// Of several lost inputs, the first one shows the cause best. `inputs` must be sorted by partition, and not be empty.
+fn first_fetched<'a>(matching: &Matching<'a>, inputs: &[Occurrence<'a>]) -> Occurrence<'a> {
+    inputs
+        .chunk_by(|input, next| input.partition == next.partition)
+        .map(|of_partition| of_partition[0])
+        .min_by_key(|input| matching.times.fetches(*input).next().map(|fetch| fetch.at))
+        .expect("some input is lost")
 }
 
 /// With `=>`, each input needs an output of its own.

@@ -2,6 +2,7 @@
 
 pub(crate) mod amount;
 mod counts;
+mod disturbances;
 mod duplicates;
 mod early_commit;
 mod evidence;
@@ -16,6 +17,7 @@ mod producer;
 pub(crate) mod record_times;
 mod repair;
 mod reset;
+mod resumption;
 mod stuck;
 mod torn_transaction;
 mod unacked;
@@ -24,6 +26,7 @@ mod weak_settings;
 
 use chronik_model::millis;
 pub(crate) use evidence::check as check_run;
+pub(crate) use lost::FirstBatchBySequence;
 use serde::Serialize;
 
 use self::fetches::Fetches;
@@ -72,6 +75,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
                 duplicates::check(&producer, &mut stored),
                 fetches.consumed_again(producer.client),
                 fetches.skipped_offsets(producer.client),
+                resumption::check(&recording.traffic, producer.client),
                 stuck::check(recording, producer.client),
                 lost::check_deleted_topics(&producer),
             ]);

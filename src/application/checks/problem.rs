@@ -4,7 +4,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_model::Refusal;
-use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch};
+use chronik_supervisor::traffic::{
+    CommittedOffset, FetchedRange, Partition, Resumption, SentBatch,
+};
 
 use super::amount::Totals;
 use super::matching::Occurrence;
@@ -116,6 +118,10 @@ pub(crate) enum ClientProblem<'a> {
         fetches: Vec<&'a FetchedRange>,
     },
     SkippedOffsets(Vec<Gap<'a>>),
+    /// After an error of OffsetFetch, a consumer began at the start or the end of a log, which it otherwise does not.
+    IgnoredOffsetFetchError(Vec<&'a Resumption>),
+    /// The same jump, where it may be a deliberate seek.
+    JumpedAtResumption(Vec<&'a Resumption>),
     Stuck(Vec<Stall<'a>>),
     NotChecked {
         topic: &'a str,

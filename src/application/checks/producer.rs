@@ -48,6 +48,9 @@ impl<'a> StoredRecords<'a> {
             .filter_map(|batch| Some((&batch.partition, batch.acked_offset()?)))
             .collect();
         let mut stored = Self::default();
+        if wanted.is_empty() {
+            return stored;
+        }
         for (partition, log) in &topics.logs {
             for batch in log.committed() {
                 let is_acked = acks.contains(&(partition, batch.offset));
@@ -59,7 +62,11 @@ impl<'a> StoredRecords<'a> {
                     *stored.acked.entry((&partition.topic, *digest)).or_default() |= is_acked;
                     stored.last.insert((partition, *digest), batch.offset);
                 }
-                if !is_acked {
+                let was_sent = batch
+                    .digests
+                    .first()
+                    .is_some_and(|first| wanted.contains(first));
+                if !is_acked && was_sent {
                     stored
                         .unacked
                         .entry((partition, &batch.digests))

@@ -7,6 +7,7 @@ use chronik_supervisor::traffic::{
     CommittedOffset, FaultPeriod, FetchedRange, IncidentKind, Partition, SentBatch, Traffic,
 };
 
+use super::disturbances::of_faults;
 use super::matching::Occurrence;
 
 pub(crate) struct RecordTimes<'a> {
@@ -100,6 +101,8 @@ impl<'a> RecordTimes<'a> {
         self.traffic
             .faults
             .iter()
-            .filter(|period| period.ended.is_none_or(|ended| ended >= fetch.at))
+            .zip(of_faults(self.traffic))
+            .filter(|(period, disturbance)| period.ended.is_none() || disturbance.end >= fetch.at)
+            .map(|(period, _)| period)
     }
 }

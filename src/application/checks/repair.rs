@@ -100,7 +100,7 @@ fn repair_of_consumer(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<
     let traffic = matching.times.traffic;
     let has_error = |until| {
         traffic.incidents.iter().any(|incident| {
-            matches!(incident.kind, IncidentKind::Error(_))
+            matches!(incident.kind, IncidentKind::Error(..))
                 && (fetch.at..until).contains(&incident.at)
         })
     };

@@ -1,5 +1,5 @@
 //! A consumer is stuck if it is alive and has a partition with a readable record, and does not advance for 30 s
-//! without a fault, or for three of its commit intervals if that is longer.
+//! without a [disturbance](super::disturbances), or for three of its commit intervals if that is longer.
 //!
 //! Fetches are no progress, because clients fetch in the background.
 
@@ -9,6 +9,7 @@ use std::time::Duration;
 use chronik_model::defaults::STUCK_AFTER;
 use chronik_supervisor::traffic::{IncidentKind, Partition, Traffic};
 
+use super::disturbances::disturbances;
 use super::non_empty;
 use super::problem::{ClientProblem, Stall};
 use crate::Recording;
@@ -132,9 +133,9 @@ pub(super) fn longest_stall(
         .chain(commits.last().copied())
         .fold(since, Duration::max);
     let mut longest = Duration::ZERO;
-    for period in &traffic.faults {
-        longest = longest.max(period.began.min(until).saturating_sub(from));
-        from = from.max(period.ended.unwrap_or(until));
+    for disturbance in disturbances(traffic) {
+        longest = longest.max(disturbance.start.min(until).saturating_sub(from));
+        from = from.max(disturbance.end);
     }
     let longest = longest.max(until.saturating_sub(from));
     (longest >= STUCK_AFTER.max(median_interval(&commits).saturating_mul(3))).then_some(longest)
@@ -148,10 +149,7 @@ pub(super) fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option
         .iter()
         .rfind(|fetch| fetch.partition == *partition)?
         .client;
-    let fault_ends = traffic
-        .faults
-        .iter()
-        .map(|period| period.ended.unwrap_or(traffic.now));
+    let fault_ends = disturbances(traffic).map(|disturbance| disturbance.end);
     let commit = traffic
         .commits
         .iter()

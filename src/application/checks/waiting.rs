@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use chronik_model::defaults::STUCK_AFTER;
 
+use super::disturbances::disturbances;
 use super::matching::{Matching, Occurrence};
 use super::missing_output::losses;
 use super::problem::RuleProblem;
@@ -41,10 +42,8 @@ fn time_without_progress(matching: &Matching<'_>, input: Occurrence<'_>) -> Opti
         return None;
     }
     let readable = stuck::readable_since(traffic, matching.topics, input.partition?, input.offset)?;
-    let since = traffic
-        .faults
-        .iter()
-        .map(|period| period.ended.unwrap_or(traffic.now))
+    let since = disturbances(traffic)
+        .map(|disturbance| disturbance.end)
         .chain(traffic.commits.last().map(|commit| commit.at))
         .fold(readable.max(last_output(matching)), Duration::max);
     Some(traffic.now.saturating_sub(since)).filter(|time| *time >= STUCK_AFTER)

@@ -1,6 +1,7 @@
 //! Reads the topics and the stores, judges them by the rules, and keeps the last result.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use chronik_model::rule::{Rule, Side};
 use chronik_supervisor::traffic::Partition;
@@ -8,6 +9,7 @@ use chronik_supervisor::traffic::Partition;
 use super::environment::Environment;
 use super::error::CrashTestError;
 use crate::finding::FindingKind;
+use crate::known_defects::{self, FoundDefect};
 use crate::outcome::Topics;
 use crate::report::ApplicationReport;
 use crate::{Recording, VerdictOptions};
@@ -22,6 +24,10 @@ pub(super) struct Checker {
     pub has_seen_early_commit: bool,
     /// The stores of rules whose writes no fault has been seen to hit.
     pub untested_stores: BTreeSet<Side>,
+    /// The known defects of libraries that showed before this time have been dealt with.
+    pub defects_handled_until: Duration,
+    /// No check counts the traffic before this time.
+    checked_since: Duration,
 }
 
 impl Checker {
@@ -35,6 +41,8 @@ impl Checker {
             topics: Topics::default(),
             recording: Recording::default(),
             has_seen_early_commit: false,
+            defects_handled_until: Duration::ZERO,
+            checked_since: Duration::ZERO,
             untested_stores: sides.filter(|side| side.is_store()).cloned().collect(),
         }
     }
@@ -45,6 +53,7 @@ impl Checker {
         environment: &dyn Environment,
     ) -> Result<ApplicationReport, CrashTestError> {
         let mut traffic = environment.traffic().await?;
+        traffic.discard_before(self.checked_since);
         let mut options = self.options.clone();
         if !options.strict {
             // The rounds show whether these lose anything.
@@ -103,6 +112,29 @@ impl Checker {
                 .or_default()
                 .push(start..end);
         }
+    }
+
+    /// Lets no check count the records and ids that have been read so far, nor the traffic before `now`.
+    pub(super) fn ignore_everything_before(&mut self, now: Duration) {
+        self.checked_since = now;
+        let topics = &mut self.topics;
+        for (partition, log) in &topics.logs {
+            topics
+                .ignored_inputs
+                .entry(partition.clone())
+                .or_default()
+                .push(0..log.end);
+        }
+        for listing in topics.listings.values_mut() {
+            listing.old_ids.clone_from(&listing.ids);
+        }
+    }
+
+    /// The first known defect of a library that `report` shows, and that has not been dealt with.
+    pub(super) fn new_defect(&self, report: &ApplicationReport) -> Option<FoundDefect> {
+        known_defects::find(&report.recording, &report.findings)
+            .into_iter()
+            .find(|defect| defect.at > self.defects_handled_until)
     }
 
     /// The number of batches that the service has sent to each output topic of the rules.

@@ -24,10 +24,10 @@ const INPUTS_PER_OUTPUT: u64 = 4;
 
 /// Why a failure of this round may not be the service's mistake, and what would decide that.
 pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<String> {
-    if harness.instances.has_exited_before_children {
+    if harness.instances().has_exited_before_children {
         return Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into());
     }
-    if !harness.plan.has_guessed_rules {
+    if !harness.plan().has_guessed_rules {
         return explain_by_unnamed_id(harness, round)
             .or_else(|| explain_by_chosen_ids(harness))
             .or_else(|| explain_by_old_data(harness, round))
@@ -46,8 +46,8 @@ pub(super) async fn find_doubt(harness: &Harness<'_>, round: Round) -> Option<St
 }
 
 fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
-    let topic = harness.checker.recording.late_output()?;
-    let rule = &harness.plan.options.rules[0];
+    let topic = harness.checker().recording.late_output()?;
+    let rule = &harness.plan().options.rules[0];
     Some(format!(
         "the service has also written to {topic}, which may be its dead-letter topic; if so, use --expect '{} -> {topic}|{}'",
         rule.input,
@@ -59,16 +59,16 @@ fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
 async fn explain_by_dead_letter_table(
     harness: &Harness<'_>,
 ) -> Result<Option<String>, CrashTestError> {
-    for rule in &harness.plan.options.rules {
-        let matching = Matching::new(rule, &harness.checker.recording);
+    for rule in &harness.plan().options.rules {
+        let matching = Matching::new(rule, &harness.checker().recording);
         let inputs = matching.inputs.committed.values().flatten();
         let (arrived, lost): (Vec<&Occurrence<'_>>, _) =
             inputs.partition(|input| matching.outputs.committed.contains_key(&input.id));
         let Some((arrived, lost)) = arrived.first().zip(lost.first()) else {
             continue;
         };
-        let regular = harness.environment.tables_with(arrived.id_text).await?;
-        let with_lost_id = harness.environment.tables_with(lost.id_text).await?;
+        let regular = harness.environment().tables_with(arrived.id_text).await?;
+        let with_lost_id = harness.environment().tables_with(lost.id_text).await?;
         if let Some(table) = with_lost_id.iter().find(|table| !regular.contains(table)) {
             return Ok(Some(format!(
                 "the table {table} contains an id that the output lacks, so it may hold dead letters; if so, use --expect '{rule}|postgres:{table}.COLUMN'"
@@ -81,12 +81,13 @@ async fn explain_by_dead_letter_table(
 /// A rule for an amount names no id. If the test has numbered the wrong field of the samples, a correct service counts
 /// each sample once, or never.
 fn explain_by_unnamed_id(harness: &Harness<'_>, round: Round) -> Option<String> {
-    let plan = &harness.plan;
+    let plan = harness.plan();
     let has_only_amounts = plan.options.rules.iter().all(|rule| rule.amount.is_some());
     let has_counted_few = |rule| {
-        let totals = Totals::of(&Matching::new(rule, &harness.checker.recording));
-        totals
-            .is_ok_and(|totals| totals.is_too_low() && totals.done() <= harness.feed.sample_count())
+        let totals = Totals::of(&Matching::new(rule, &harness.checker().recording));
+        totals.is_ok_and(|totals| {
+            totals.is_too_low() && totals.done() <= harness.feed_state().sample_count()
+        })
     };
     let doubt = "no rule names the id of the samples, so the test may have numbered the wrong field; name it in a second rule, such as 'TOPIC.FIELD -> postgres:TABLE.COLUMN'";
     (!round.has_fault()
@@ -128,8 +129,8 @@ pub fn blame_long_ids(report: ApplicationReport) -> ApplicationReport {
 
 /// The test has replaced the ids of the samples, so a service that accepts its samples may reject all records.
 fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
-    let report = ApplicationReport::new(harness.checker.recording.clone());
-    let has_long_ids = has_samples(harness) && harness.plan.feed.first_id.is_none();
+    let report = ApplicationReport::new(harness.checker().recording.clone());
+    let has_long_ids = has_samples(harness) && harness.plan().feed.first_id.is_none();
     let doubt = "the service may reject the ids that the test has put into the samples; if it accepts only certain numbers, give the first of them with --first-id";
     (!round.has_fault() && has_long_ids && report.rules.iter().all(|rule| rule.done == 0))
         .then(|| doubt.into())
@@ -138,8 +139,8 @@ fn explain_by_long_ids(harness: &Harness<'_>, round: Round) -> Option<String> {
 /// A correct service skips an id of `--first-id` that it remembers from an earlier test. If its lookup table lacks an id,
 /// it skips that id or exits. The test cannot tell any of these from a loss.
 fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
-    harness.plan.feed.first_id?;
-    let report = ApplicationReport::new(harness.checker.recording.clone());
+    harness.plan().feed.first_id?;
+    let report = ApplicationReport::new(harness.checker().recording.clone());
     let recording = &report.recording;
     let has_low_amount = recording
         .options
@@ -156,7 +157,7 @@ fn explain_by_chosen_ids(harness: &Harness<'_>) -> Option<String> {
 
 fn has_samples(harness: &Harness<'_>) -> bool {
     harness
-        .plan
+        .plan()
         .feed
         .topics
         .values()
@@ -166,11 +167,11 @@ fn has_samples(harness: &Harness<'_>) -> bool {
 fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
     // A service that commits nothing may keep its offsets in the store, and meet the old ones only after a restart.
     let may_have_old_offsets = harness.has_step(FaultApi::Fetch) && !harness.has_committed();
-    let mut listings = harness.checker.topics.listings.values();
+    let mut listings = harness.checker().topics.listings.values();
     let has_stored_nothing =
         harness.has_uncleaned_store() && listings.all(|listing| listing.ids.is_empty());
     let has_old_data =
-        has_stored_nothing || (harness.plan.reset.is_none() && harness.may_have_old_data());
+        has_stored_nothing || (harness.plan().reset.is_none() && harness.may_have_old_data());
     (has_old_data && (!round.has_fault() || may_have_old_offsets)).then(|| {
         "offsets or ids of an earlier test could explain this; give --reset a command that empties all tables of the service".into()
     })
@@ -178,7 +179,7 @@ fn explain_by_old_data(harness: &Harness<'_>, round: Round) -> Option<String> {
 
 /// An amount has only one store, so it is too low if some inputs have become dead letters.
 fn explain_amount_by_dead_letters(harness: &Harness<'_>) -> Option<String> {
-    let report = ApplicationReport::new(harness.checker.recording.clone());
+    let report = ApplicationReport::new(harness.checker().recording.clone());
     if report.findings.first()?.kind != FindingKind::WrongAmount {
         return None;
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::container::ContainerError;
+use crate::known_defects::FoundDefect;
 use crate::round::RoundStatus;
 use crate::{CheckError, PostgresError, RunnerError};
 
@@ -12,6 +13,8 @@ pub(super) type Outcome<T = ()> = Result<T, RoundEnd>;
 #[derive(Debug)]
 pub(super) enum RoundEnd {
     Status(RoundStatus),
+    /// The traffic shows a known defect of a client library. The test can go on after most of them.
+    Defect(Box<FoundDefect>),
     Error(Box<CrashTestError>),
 }
 

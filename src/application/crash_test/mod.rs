@@ -16,13 +16,13 @@ mod doubt;
 mod environment;
 mod error;
 mod feed;
-mod guess;
 mod harness;
 mod instances;
 mod launcher;
 mod profile;
 mod progress;
 mod round_choice;
+mod round_run;
 mod rounds;
 mod setup;
 #[cfg(test)]
@@ -34,7 +34,7 @@ use std::time::Duration;
 
 use chronik_model::ClusterSpec;
 use chronik_model::rule::Rule;
-use chronik_supervisor::{ClusterHandle, FaultApi, HealScope};
+use chronik_supervisor::ClusterHandle;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -46,14 +46,15 @@ use self::dependency::{DependencyRelay, RelayListener};
 use self::doubt::find_doubt;
 pub use self::doubt::{SHORT_FIRST_ID, blame_long_ids, may_reject_long_ids};
 pub use self::error::CrashTestError;
-use self::error::{Outcome, RoundEnd, end_with, status_so_far};
+use self::error::{Outcome, RoundEnd};
 pub use self::feed::FeedPlan;
-use self::harness::{Harness, Testbed};
+use self::harness::{Harness, Testbed, first_start, project_lines};
 pub use self::progress::Progress;
 pub use self::round_choice::RoundChoice;
 use self::round_choice::{ServiceFacts, remaining};
+use self::round_run::run_round;
 pub use self::rounds::Round;
-pub use self::wait_limits::STEP_TIMEOUT;
+pub use self::wait_limits::{MIN_OUTAGE, STEP_TIMEOUT};
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
@@ -78,6 +79,10 @@ pub struct CrashTestPlan {
     pub reset: Option<String>,
     /// The longest wait for a start or another step of the service.
     pub timeout: Duration,
+    /// How long a write keeps failing at least, unless the service exits or writes a dead letter.
+    pub outage: Duration,
+    /// How many instances of the service run in production.
+    pub instances: u32,
     /// False until the test has guessed the rules.
     pub has_guessed_rules: bool,
 }
@@ -146,21 +151,21 @@ impl<'a> CrashTest<'a> {
     /// Creates the topics, starts the service, and waits until it fetches an input. Returns the rules if it has guessed
     /// them.
     pub async fn start(&mut self) -> Result<Option<&[Rule]>, CrashTestError> {
-        into_status(setup::first_start(&mut self.harness).await)?;
-        let plan = &self.harness.plan;
+        into_status(first_start(&mut self.harness).await)?;
+        let plan = self.harness.plan();
         Ok(plan.has_guessed_rules.then_some(&plan.options.rules))
     }
 
     /// The event that the test waits for at each moment, such as `the service to start`.
     pub fn waiting_for(&self) -> watch::Receiver<String> {
-        self.harness.waiting_for.subscribe()
+        self.harness.watch_waiting_for()
     }
 
     /// `None` until the first round has shown the steps of the service.
     pub fn progress(&self) -> Option<Progress> {
         let upcoming = self
             .harness
-            .plan
+            .plan()
             .rounds
             .upcoming(&ServiceFacts::of(&self.harness), &self.results);
         (!self.results.is_empty()).then(|| Progress::estimate(&self.results, &upcoming))
@@ -170,18 +175,16 @@ impl<'a> CrashTest<'a> {
     /// effects would distort later rounds.
     pub fn next_round(&self) -> Option<Round> {
         let facts = ServiceFacts::of(&self.harness);
-        self.harness.plan.rounds.next(&facts, &self.results)
+        self.harness.plan().rounds.next(&facts, &self.results)
     }
 
     /// Injects the fault of a round, ends it, and waits until the service has caught up. Skips a round that does not
     /// apply. A round that does not pass still returns `Ok`.
     pub async fn execute_round(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let result = match ServiceFacts::of(&self.harness).obstacle(round) {
-            Some(status) => RoundResult {
-                round,
-                status: self.harness.plan.rounds.judge(round, status),
-                took: Duration::ZERO,
-            },
+            Some(status) => {
+                RoundResult::new(round, self.harness.plan().rounds.judge(round, status))
+            }
             None => self.run_and_judge(round).await?,
         };
         self.results.push(result.clone());
@@ -195,17 +198,23 @@ impl<'a> CrashTest<'a> {
         if status.ends_the_test() {
             self.doubt = find_doubt(&self.harness, round).await;
         }
-        self.harness.instances.has_exited_before_children = false;
-        self.harness.instances.may_have_killed_children = false;
+        self.harness.end_round();
         if let RoundStatus::Failed(why) = &status
             && self.doubt.is_some()
         {
             status = RoundStatus::Undecided(why.clone());
         }
+        if matches!(status, RoundStatus::NotApplicable(_)) {
+            status = self.harness.plan().rounds.judge(round, status);
+        }
+        let notes = self.harness.notes_mut();
+        let last_fault = notes.last_fault.take().filter(|_| status.ends_the_test());
         Ok(RoundResult {
             round,
             status,
             took: began.elapsed(),
+            fault: last_fault.or(notes.defect_fault.take()),
+            outage: notes.outage.take(),
         })
     }
 
@@ -218,7 +227,7 @@ impl<'a> CrashTest<'a> {
         let goes_on = self.results.iter().all(|done| !done.status.ends_the_test());
         if let Some(index) = passed
             && goes_on
-            && self.harness.checker.has_seen_early_commit
+            && self.harness.checker().has_seen_early_commit
             && !self.has_repeated_round
         {
             self.has_repeated_round = true;
@@ -228,8 +237,8 @@ impl<'a> CrashTest<'a> {
 
     /// Stops the service, and returns the report. That uses the last check, so the stop is not taken for a fault.
     pub async fn finish(mut self) -> Result<ApplicationReport, CrashTestError> {
-        self.harness.instances.terminate_all().await?;
-        self.harness.confirm_disconnected().await?;
+        self.harness.shut_down().await?;
+        let notes = std::mem::take(self.harness.notes_mut());
         let facts = ServiceFacts::of(&self.harness);
         let mut result = CrashTestResult {
             not_run: remaining(&self.results)
@@ -239,19 +248,21 @@ impl<'a> CrashTest<'a> {
             doubt: self.doubt,
             guess: self
                 .harness
-                .plan
+                .plan()
                 .has_guessed_rules
-                .then(|| guess::project_lines(&self.harness.plan)),
+                .then(|| project_lines(self.harness.plan())),
             rounds: self.results,
+            defects: notes.defects,
+            second_instance: notes.second_instance,
             ..CrashTestResult::default()
         };
-        let checker = self.harness.checker;
+        let checker = self.harness.checker();
         if result.worst().is_none() {
-            result.untested_stores = checker.untested_stores.into_iter().collect();
+            result.untested_stores = checker.untested_stores.iter().cloned().collect();
         }
-        let report = ApplicationReport::new(checker.recording);
+        let report = ApplicationReport::new(checker.recording.clone());
         let early = FindingKind::EarlyCommit;
-        if !self.harness.plan.options.allowed.contains(&early) && report.has(early) {
+        if !self.harness.plan().options.allowed.contains(&early) && report.has(early) {
             result.note_early_commit();
         }
         Ok(ApplicationReport::new(Recording {
@@ -261,69 +272,30 @@ impl<'a> CrashTest<'a> {
     }
 }
 
-/// The service must catch up even after a round whose fault has missed it.
-async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
-    harness.mark(&format!("{ROUND_MARK} {round}"));
-    let steps_before = harness.activity.steps.clone();
-    let doubtful_before = harness.checker.recording.doubtful_faults();
-    let status = status_so_far(round.run(harness).await)?;
-    if round.has_fault() {
-        harness.environment.heal(HealScope::All).await?;
-        harness.relays.iter().for_each(DependencyRelay::heal);
-        harness.catch_up().await?;
-    }
-    for step in [
-        FaultApi::Produce,
-        FaultApi::TxnOffsetCommit,
-        FaultApi::EndTxn,
-    ] {
-        if let Some(trigger) = round.trigger()
-            && harness.has_step(step)
-            && !steps_before.contains(&step)
-        {
-            harness.profile.triggers.insert(step, trigger);
-        }
-    }
-    if harness.instances.has_second() {
-        harness.redeploy().await?;
-    }
-    end_with(status)?;
-    if !harness
-        .checker
-        .recording
-        .doubtful_faults()
-        .is_subset(&doubtful_before)
-    {
-        return Err(RoundEnd::missed(
-            "the injected error may have hit only a request that an ACL denies",
-        ));
-    }
-    Ok(())
-}
-
 fn into_status(outcome: Outcome) -> Result<RoundStatus, CrashTestError> {
     match outcome {
         Ok(()) => Ok(RoundStatus::Passed),
         Err(RoundEnd::Status(status)) => Ok(status),
+        Err(RoundEnd::Defect(defect)) => Ok(RoundStatus::Failed(defect.message)),
         Err(RoundEnd::Error(error)) => Err(*error),
     }
 }
 
 /// See [`CrashTestResult::messages`].
 fn message_times(harness: &Harness<'_>) -> BTreeMap<u16, Vec<Duration>> {
-    let last_check = harness.checker.recording.traffic.now;
+    let last_check = harness.checker().recording.traffic.now;
     let times = |relay: &DependencyRelay| {
         relay
             .message_times()
             .into_iter()
-            .map(|at| at - harness.cluster_started)
+            .map(|at| at - harness.cluster_started())
             .filter(|at| *at <= last_check)
             .collect()
     };
     let ports = harness
-        .plan
+        .plan()
         .dependencies
         .iter()
         .map(|dependency| dependency.port);
-    ports.zip(harness.relays.iter().map(times)).collect()
+    ports.zip(harness.relays().iter().map(times)).collect()
 }

@@ -42,9 +42,8 @@ mod tests {
     #[test]
     fn a_slow_service_gets_a_longer_estimate_and_a_skipped_round_does_not_count() {
         let result = |name: &str, seconds| RoundResult {
-            round: name.parse().unwrap(),
-            status: crate::round::RoundStatus::Passed,
             took: Duration::from_secs(seconds),
+            ..RoundResult::new(name.parse().unwrap(), crate::round::RoundStatus::Passed)
         };
         let upcoming = ["leader-kill".parse().unwrap()];
         let usual = Progress::estimate(

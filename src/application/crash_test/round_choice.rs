@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_supervisor::FaultApi;
+use chronik_supervisor::{FaultApi, RequestFeature};
 
 use super::dependency::DependencyRelay;
 use super::harness::Harness;
@@ -23,6 +23,7 @@ pub struct RoundChoice {
 pub(super) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
+    pub has_member_commits: bool,
     pub input: InputKind,
     pub has_one_partition: bool,
     pub allows_aborted_input: bool,
@@ -83,7 +84,27 @@ impl RoundChoice {
         };
         let is_needed =
             self.only.is_empty() || (round.causes_dead_letters() && self.waits_for_produce(facts));
-        (is_default && is_needed) || self.only.contains(&round) || self.also.contains(&round)
+        (is_default && is_needed) || is_among(round, &self.only) || is_among(round, &self.also)
+    }
+
+    /// The rounds for single errors to which the user has narrowed a sweep. Empty if the whole sweep runs.
+    pub(super) fn chosen_errors(&self, sweep: Round) -> Vec<Round> {
+        if self.only.contains(&sweep) {
+            return Vec::new();
+        }
+        self.only
+            .iter()
+            .copied()
+            .filter(|chosen| chosen.whole() == sweep)
+            .collect()
+    }
+
+    /// Whether the user has asked for the round of this kind.
+    pub(super) fn names(&self, kind: &str) -> bool {
+        self.only
+            .iter()
+            .chain(&self.also)
+            .any(|round| round.kind() == kind)
     }
 
     /// Whether a round of `--only` needs a produce request, and the service has sent none yet.
@@ -97,13 +118,17 @@ impl RoundChoice {
     pub(super) fn judge(&self, round: Round, status: RoundStatus) -> RoundStatus {
         match status {
             RoundStatus::NotApplicable(why) | RoundStatus::NotTested(why)
-                if self.only.contains(&round) =>
+                if is_among(round, &self.only) =>
             {
                 RoundStatus::Missed(why)
             }
             other => other,
         }
     }
+}
+
+fn is_among(round: Round, chosen: &[Round]) -> bool {
+    chosen.iter().any(|other| other.whole() == round)
 }
 
 /// The rounds without a result, in their order.
@@ -115,27 +140,36 @@ pub(super) fn remaining(done: &[RoundResult]) -> impl Iterator<Item = Round> {
 
 impl ServiceFacts {
     pub(super) fn of(harness: &Harness<'_>) -> Self {
-        let inputs = harness.checker.input_ends();
+        let inputs = harness.checker().input_ends();
         let messages: u64 = harness
-            .relays
+            .relays()
             .iter()
             .map(DependencyRelay::message_count)
             .sum();
         Self {
-            steps: harness.activity.steps.clone(),
+            steps: harness.activity().steps.clone(),
+            has_member_commits: [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
+                .into_iter()
+                .rfind(|step| harness.has_regular_step(*step))
+                .is_some_and(|step| {
+                    harness
+                        .activity()
+                        .features
+                        .contains(&(step, RequestFeature::MemberId))
+                }),
             has_one_partition: !inputs.is_empty()
                 && inputs.keys().all(|partition| partition.index == 0),
             allows_aborted_input: harness
-                .plan
+                .plan()
                 .options
                 .allowed
                 .contains(&FindingKind::AbortedInput),
-            input: match harness.plan.feed.command {
+            input: match harness.plan().feed.command {
                 Some(_) => InputKind::Command,
-                None if harness.feed.has_schema() => InputKind::WithSchema,
+                None if harness.feed_state().has_schema() => InputKind::WithSchema,
                 None => InputKind::Plain,
             },
-            dependencies: match harness.plan.dependencies.first() {
+            dependencies: match harness.plan().dependencies.first() {
                 None => DependencyUse::NoneNamed,
                 Some(_) if messages > 0 => DependencyUse::Relayed,
                 Some(first) => DependencyUse::Bypassed(first.address()),
@@ -162,13 +196,16 @@ impl ServiceFacts {
             }
             Precondition::Step(step) if !has(step) => NotApplicable(format!("the service sends no {step} requests")),
             Precondition::Commits if !has_committed => NotApplicable("the service commits no offsets".into()),
+            Precondition::MemberCommits if !self.has_member_commits => {
+                NotApplicable("the commits of the service name no member of its group".into())
+            }
             Precondition::OwnFeed if self.input == InputKind::Command => {
                 NotTested("the round needs special input records, which the test can write only with --feed, not with --feed-command".into())
             }
             Precondition::InputSchema if self.input == InputKind::Plain => {
                 NotApplicable("the input has no schema".into())
             }
-            Precondition::SeveralPartitions if self.has_one_partition => {
+            Precondition::SeveralPartitions if self.has_one_partition && has(FaultApi::JoinGroup) => {
                 NotTested("the input has one partition; give it more with --topic NAME:3".into())
             }
             Precondition::TransactionalInput if self.allows_aborted_input => {
@@ -189,7 +226,6 @@ impl ServiceFacts {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
-    use std::time::Duration;
 
     use super::*;
 
@@ -215,11 +251,7 @@ mod tests {
         let mut done = Vec::new();
         while let Some(round) = choice.next(facts, &done) {
             let status = choice.judge(round, facts.obstacle(round).unwrap_or(RoundStatus::Passed));
-            done.push(RoundResult {
-                round,
-                status,
-                took: Duration::ZERO,
-            });
+            done.push(RoundResult::new(round, status));
         }
         done.iter()
             .map(|result| (result.round.to_string(), result.status.name()))
@@ -283,11 +315,7 @@ mod tests {
 
     #[test]
     fn no_round_follows_a_failed_one() {
-        let failed = RoundResult {
-            round: "no-fault".parse().unwrap(),
-            status: RoundStatus::Failed(String::new()),
-            took: Duration::ZERO,
-        };
+        let failed = RoundResult::new(Round::first(), RoundStatus::Failed(String::new()));
         assert_eq!(RoundChoice::default().next(&sink(), &[failed]), None);
     }
 }

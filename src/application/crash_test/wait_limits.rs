@@ -12,6 +12,8 @@ pub(super) const MOMENT: Duration = Duration::from_millis(400);
 pub(super) const MAX_EXITS: u32 = 5;
 /// The default of `--timeout`: above the 60 s between the commits of Kafka Connect.
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
+/// The default of `--outage`: longer than ten attempts with pauses of a second.
+pub const MIN_OUTAGE: Duration = Duration::from_secs(15);
 /// The messages of a record are each held for a commit interval, as long as that adds up to less than this.
 const MAX_TOTAL_HOLD: Duration = Duration::from_secs(45);
 /// The longest wait without a new output: above the default timeout of a transaction, and the check for it.
@@ -62,7 +64,10 @@ impl WaitLimits {
     pub(super) fn for_finding(&self, kind: FindingKind) -> Duration {
         let least = match kind {
             // No later output repairs these.
-            FindingKind::RepeatedOutput | FindingKind::OutOfOrder | FindingKind::RebalanceLoop => {
+            FindingKind::RepeatedOutput
+            | FindingKind::OutOfOrder
+            | FindingKind::WrongStartOffset
+            | FindingKind::RebalanceLoop => {
                 return Duration::ZERO;
             }
             FindingKind::Pending | FindingKind::NoTraffic => PENDING_TIMEOUT.max(self.for_step()),

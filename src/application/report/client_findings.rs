@@ -2,7 +2,7 @@
 
 use chronik_client::ErrorCode;
 use chronik_model::Refusal;
-use chronik_supervisor::traffic::{BatchResult, FetchedRange, Traffic};
+use chronik_supervisor::traffic::{BatchResult, FetchedRange, Resumption, Traffic};
 
 use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds};
@@ -77,6 +77,13 @@ impl ClientFindings<'_> {
                 self.consumed_again(records, &fetches)
             }
             ClientProblem::SkippedOffsets(gaps) => self.skipped(&gaps),
+            ClientProblem::IgnoredOffsetFetchError(jumps) => self
+                .jumps(&jumps)
+                .detail("the client took an error of OffsetFetch for a group without offsets; it must repeat that request"),
+            ClientProblem::JumpedAtResumption(jumps) => Finding {
+                severity: Severity::Warning,
+                ..self.jumps(&jumps).detail("this is right only if the application seeks there on purpose")
+            },
             ClientProblem::Stuck(stalls) => self.stuck(&stalls),
             ClientProblem::NotChecked { topic } => self.finding(
                 FindingKind::NotChecked,
@@ -195,12 +202,28 @@ impl ClientFindings<'_> {
             .detail("check auto.offset.reset, and your calls of seek and commit")
     }
 
+    fn jumps(&self, jumps: &[&Resumption]) -> Finding {
+        let examples = jumps.iter().map(|jump| {
+            let when = describe_time(self.traffic, jump.at);
+            format!(
+                "{} from offset {} instead of {} {when}",
+                jump.partition, jump.position, jump.committed
+            )
+        });
+        let message = format!(
+            "group {} did not resume at its committed offset",
+            jumps[0].group
+        );
+        self.finding(FindingKind::WrongStartOffset, message)
+            .examples(examples)
+    }
+
     fn stuck(&self, stalls: &[Stall<'_>]) -> Finding {
         let examples = stalls.iter().map(|stall| {
             let partition = stall.partition;
             let offset = stall.offset;
             let time = format_seconds(stall.time);
-            format!("{partition} stayed at offset {offset} for {time} without a fault")
+            format!("{partition} stayed at offset {offset} for {time}, although the cluster could serve it")
         });
         let message = "the consumer is alive and has lag, but commits no progress";
         self.finding(FindingKind::StuckGroup, message)

@@ -83,6 +83,9 @@ fn describe_dependency_fault(port: u16, fault: DependencyFault) -> String {
             format!("the test dropped the response to {}", request(number))
         }
         DependencyFault::RejectStatement => format!("one request to {server} got an error"),
+        DependencyFault::RejectRepeatedly => {
+            format!("{server} began to fail each attempt of one statement")
+        }
         DependencyFault::RejectAll => format!("all requests to {server} got errors"),
         DependencyFault::DeclineTls => format!("the test declined TLS to {server}"),
         DependencyFault::HoldAll => format!("the test held back all requests to {server}"),

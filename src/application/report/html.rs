@@ -336,7 +336,7 @@ fn incidents(
         .filter(|incident| is_own(incident.client))
     {
         let (row, what) = match incident.kind {
-            IncidentKind::Error(code) => (("errors", "missed"), ErrorCode(code).name()),
+            IncidentKind::Error(_, code) => (("errors", "missed"), ErrorCode(code).name()),
             IncidentKind::NoResponse => (("errors", "missed"), "no response".into()),
             IncidentKind::Rebalance => (("rebalances", "change"), "joined its group".into()),
         };

@@ -22,12 +22,15 @@ use super::checks::amount::Totals;
 use super::checks::matching::Matching;
 use super::checks::{CheckedClient, ClientSummary, check_clients, check_rule, check_run};
 use super::finding::{EXAMPLES, Finding, FindingKind, Severity};
+use super::known_defects::{self, FoundDefect, Harm};
 use super::round::CrashTestResult;
 
 /// Faults that begin within this time come from one command, such as `kill majority`.
 const AT_ONCE: Duration = Duration::from_millis(1);
 /// The subject of findings that are about no client and no rule.
 const THIS_RUN: &str = "this run";
+/// Each finding of these kinds says something else.
+const DISTINCT_KINDS: [FindingKind; 2] = [FindingKind::Denied, FindingKind::LibraryDefect];
 const STUCK_ADVICE: &str = "check whether the service retries one record forever, has left its poll loop after an error, \
     or waits for a full batch; if it only waits for a timer, raise --settle";
 
@@ -216,7 +219,12 @@ impl ApplicationReport {
                 findings.extend(matching.unused_outputs().map(rounds::unused_output));
             }
         }
-        findings.extend(recording.crash_test.iter().flat_map(rounds::untested));
+        findings.extend(recording.crash_test.iter().flat_map(rounds::findings));
+        // `crash-test` looks for them after each fault, and lists them in its result.
+        if !options.is_supervised {
+            let defects = known_defects::find(&recording, &findings);
+            findings.extend(defects.iter().map(FoundDefect::finding));
+        }
         for finding in &mut findings {
             finding.severity = options.severity(finding);
             if recording
@@ -303,15 +311,16 @@ impl ApplicationReport {
             severe.retain(|finding| finding.kind != FindingKind::Pending);
         }
         others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
-        others
-            .dedup_by(|later, first| later.kind == first.kind && first.kind != FindingKind::Denied);
+        others.dedup_by(|later, first| {
+            later.kind == first.kind && !DISTINCT_KINDS.contains(&first.kind)
+        });
         let mut sections = Vec::new();
         if let Some(worst) = test.worst() {
             let mut facts = Vec::from_iter(
                 worst
                     .status
-                    .ends_the_test()
-                    .then(|| ("fault", worst.round.description())),
+                    .blames_the_fault()
+                    .then(|| ("fault", worst.narrowest().description())),
             );
             if severe
                 .first()
@@ -336,6 +345,11 @@ impl ApplicationReport {
         sections.extend(
             self.rules
                 .iter()
+                .filter(|_| {
+                    test.defects
+                        .iter()
+                        .all(|defect| defect.harm != Harm::WrongRecords)
+                })
                 .map(|rule| Section::of_facts(&rule.rule, rule.facts())),
         );
         sections.push(Section {

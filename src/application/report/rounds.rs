@@ -6,9 +6,11 @@ use super::format::format_count;
 use super::{Section, THIS_RUN};
 use crate::crash_test::{ROUND_MARK, Round};
 use crate::finding::{Finding, FindingKind};
+use crate::known_defects::FoundDefect;
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
 use crate::{LOG_MARK, last_error};
 use chronik_model::rule::Side;
+use chronik_report::Conclusion;
 use chronik_supervisor::ServiceFault;
 
 /// A line of the service's log is cut after this many characters.
@@ -44,6 +46,7 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
             ),
         })
         .collect();
+    facts.extend(describe_outages(test).map(|text| ("outages", text)));
     let (optional, others): (Vec<&Round>, _) =
         test.not_run.iter().partition(|round| round.is_optional());
     if !others.is_empty() {
@@ -62,7 +65,44 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
     Section::of_facts("rounds", facts)
 }
 
-pub(super) fn untested(test: &CrashTestResult) -> Vec<Finding> {
+/// How long the faults lasted that the service has outlasted. `None` if it has exited or written a dead letter at each.
+fn describe_outages(test: &CrashTestResult) -> Option<String> {
+    let outages: Vec<_> = test
+        .rounds
+        .iter()
+        .filter(|result| result.status.conclusion() == Conclusion::Pass)
+        .filter_map(|result| {
+            let outage = result.outage?;
+            let attempts = format_count(outage.attempts.into(), "attempt");
+            Some(format!(
+                "{} s and {attempts} in {}",
+                outage.time.as_secs(),
+                result.round
+            ))
+        })
+        .collect();
+    (!outages.is_empty()).then(|| {
+        format!(
+            "writes failed for {}; to find out whether the service gives up later, raise --outage",
+            outages.join(", ")
+        )
+    })
+}
+
+/// The known defects, the warning of `second-instance`, and what was not tested.
+pub(super) fn findings(test: &CrashTestResult) -> Vec<Finding> {
+    let second_instance = test.second_instance.iter().map(|message| {
+        Finding::new(FindingKind::SecondInstance, THIS_RUN, message)
+            .detail("if several instances run in production, even during a deployment, let them take a lock, and set `instances = 2` under [crash-test] in chronik.toml; a broken rule then fails the test")
+    });
+    let defects = test.defects.iter().map(FoundDefect::finding);
+    defects
+        .chain(second_instance)
+        .chain(untested(test))
+        .collect()
+}
+
+fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let finding = |message| Finding::new(FindingKind::NotTested, THIS_RUN, message);
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
         "add kill-after-write to --only, because that round checks this; the results of the other rounds still count"

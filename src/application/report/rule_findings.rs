@@ -181,9 +181,8 @@ fn last_refusal(traffic: &Traffic, since: Duration) -> Option<String> {
         .iter()
         .rev()
         .find_map(|incident| match incident.kind {
-            IncidentKind::Error(code) if incident.at >= since => Some(format!(
-                "the broker last refused its {} request with {}, at {}",
-                traffic.clients[incident.client].last_refused.as_ref()?,
+            IncidentKind::Error(api, code) if incident.at >= since => Some(format!(
+                "the broker last refused its {api} request with {}, at {}",
                 ErrorCode(code).name(),
                 format_seconds(incident.at)
             )),
@@ -262,9 +261,21 @@ fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Find
     } else {
         FindingKind::AbortedInput
     };
+    let clients = &matching.times.traffic.clients;
+    let reads_committed = matching
+        .times
+        .traffic
+        .fetches
+        .iter()
+        .filter(|fetch| matching.recording.is_input(&fetch.partition))
+        .all(|fetch| clients[fetch.client].reads_committed);
+    let advice = if reads_committed {
+        "the input is in an aborted transaction; the consumer asks for read_committed, so its library returns aborted records all the same, as kafka-go does"
+    } else {
+        "the input is in an aborted transaction: set isolation.level=read_committed in the consumer"
+    };
     without_input(matching, kind, outputs)
-        .detail("the input is in an aborted transaction: set isolation.level=read_committed in the consumer")
-        .detail("some clients return aborted records whatever you set, such as kafka-go and kafka-python 2.0")
+        .detail(advice)
         .detail("if no producer of the input uses transactions, add --allow aborted-input")
 }
 

@@ -8,7 +8,7 @@ use chronik_model::Capability;
 use chronik_model::defaults::{BETWEEN_FAULTS, LONG_OUTAGE};
 use chronik_supervisor::{
     ClientEffect, ClientFault, ControlError, DiskFault, Fault, FaultApi, FaultId, HealScope,
-    LinkFault, NodeAction, Problem, Role, Selector, select,
+    KafkaError, LinkFault, NodeAction, Problem, Role, Selector, select,
 };
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{CommandRun, RequestedFault, add_injections};
-use crate::fault::{KAFKA_OUTAGE, RunFault, lost_response, retriable_error};
+use crate::fault::{KAFKA_OUTAGE, RunFault, lost_response};
 use crate::topics::TopicReader;
 
 /// How long a killed leader stays down after the election.
@@ -62,7 +62,7 @@ impl FaultDriver<'_> {
         let mut random = StdRng::seed_from_u64(self.run.seed);
         let mut life = FIRST_LIFE;
         let mut records = 0;
-        for fault in order.iter().cycle() {
+        for (count, fault) in order.iter().cycle().enumerate() {
             let Some(leader) = self.leader_in_use(records).await? else {
                 break;
             };
@@ -74,6 +74,7 @@ impl FaultDriver<'_> {
                     life *= 2;
                     Vec::new()
                 }
+                RunFault::Retry(step) => self.fail_request(*step, count / order.len()).await?,
                 RunFault::Chaos => self.inject(self.random_fault(&mut random), leader).await?,
                 other => self.inject(*other, leader).await?,
             };
@@ -184,12 +185,7 @@ impl FaultDriver<'_> {
                 self.hit_request(lost_response(step, output.as_deref()))
                     .await
             }
-            RunFault::Retry(step) => {
-                let output = self.output_topic().await;
-                self.hit_request(retriable_error(step, output.as_deref()))
-                    .await
-            }
-            RunFault::Chaos | RunFault::AppKill => {
+            RunFault::Chaos | RunFault::AppKill | RunFault::Retry(_) => {
                 unreachable!("{fault} is not a fault of the cluster")
             }
         };
@@ -241,6 +237,26 @@ impl FaultDriver<'_> {
         let id = self.run.handle.inject(fault, None).await?.id;
         self.hold(time).await;
         Ok(vec![id])
+    }
+
+    /// Gives one request an error that its client repeats by itself. Each `turn` takes the next such error of the table.
+    async fn fail_request(
+        &self,
+        step: FaultApi,
+        turn: usize,
+    ) -> Result<Vec<FaultId>, ControlError> {
+        let activity = self.run.handle.activity().await?;
+        let errors: Vec<_> = KafkaError::all_of(step)
+            .filter(|error| {
+                error.is_retriable() && (error.only.is_none() || activity.could_get(*error))
+            })
+            .collect();
+        let output = self
+            .output_topic()
+            .await
+            .filter(|_| step == FaultApi::Produce);
+        self.hit_request(errors[turn % errors.len()].effect(output.as_deref(), Some(1)))
+            .await
     }
 
     /// Returns when the fault has hit its request, or has expired.

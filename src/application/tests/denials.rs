@@ -2,7 +2,7 @@
 
 use chronik_model::Refusal;
 use chronik_model::acl::{Acl, Denial, Operation, Principal};
-use chronik_supervisor::{ClientFault, FaultApi};
+use chronik_supervisor::{ClientFault, FaultApi, KafkaError};
 
 use super::*;
 
@@ -72,7 +72,10 @@ fn a_write_with_acks_0_is_no_evidence_if_its_topic_was_denied() {
 
 #[test]
 fn an_unconfirmed_error_is_no_evidence_if_the_test_expects_denials() {
-    let error = crate::fault::retriable_error(FaultApi::Produce, None);
+    let error = KafkaError::all_of(FaultApi::Produce)
+        .next()
+        .unwrap()
+        .effect(None, Some(1));
     let hit = run()
         .acked("a")
         .requests(RunFault::Retry(FaultApi::Produce))

@@ -3,6 +3,7 @@
 
 mod acked;
 mod denials;
+mod recovery;
 mod rules;
 
 use chronik_model::NodeId;

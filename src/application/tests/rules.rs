@@ -2,6 +2,7 @@
 
 use super::*;
 use chronik_report::Conclusion;
+use chronik_supervisor::FaultApi;
 
 fn fetched_two(rule: &str) -> Run {
     run().expect(rule).stored("in", "ab").fetched(0, 2)
@@ -295,7 +296,7 @@ fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
         with_incident(IncidentKind::Rebalance),
         "partitions are revoked",
     );
-    let aborted = with_incident(IncidentKind::Error(22))
+    let aborted = with_incident(IncidentKind::Error(FaultApi::TxnOffsetCommit, 22))
         .with(|run| run.traffic.commits[0].transactional = true);
     assert_advice(aborted, "seek back");
     let stopping = run().fault(Fault::Application(ServiceFault::Stop)).after(1);

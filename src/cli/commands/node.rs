@@ -71,7 +71,7 @@ fn run_with_search_and_page(spec: &NodeSpec) -> NodeExit {
     let page = chronik_browser::router(
         name,
         brokers.clone(),
-        spec.advertised_ports(),
+        spec.client_ports.clone(),
         registry.clone(),
     );
     let search = chronik_search::router(name, brokers, registry, &spec.settings);

@@ -52,8 +52,9 @@ Faults:
   long-outage         Kill a majority of the nodes for 35 s
   app-kill            Kill the process group of CMD, and start CMD again
   lost-STEP-response  Execute a request, but reset the connection before the response arrives
-  retry-STEP          Fail a request with a retriable error
-STEP is the kind of request: produce, fetch, offset-commit, txn-offset-commit or end-txn.
+  retry-STEP          Fail a request, each time with another of Kafka's retriable errors
+STEP is the kind of request: produce, fetch, offset-commit, txn-offset-commit or end-txn. retry-STEP
+also takes heartbeat, consumer-group-heartbeat, add-partitions-to-txn and add-offsets-to-txn.
 
 Exit codes: the exit code of CMD, or 128 + the signal that ended it. If CMD exits with 0:
   1    the verdict found an error

@@ -10,7 +10,16 @@ pub(crate) fn fault_of_run(name: &str) -> Result<RunFault, String> {
 }
 
 pub(crate) fn round_of_crash_test(name: &str) -> Result<Round, String> {
-    parse(name, &Round::all())
+    match name.split_once(':') {
+        Some((sweep, _)) => {
+            let errors: Vec<_> = parse(sweep, &Round::all())?.with_each_error().collect();
+            if errors.is_empty() {
+                return Err(format!("the round {sweep} has no errors to choose from"));
+            }
+            parse(name, &errors)
+        }
+        None => parse(name, &Round::all()),
+    }
 }
 
 fn parse<T: Copy + Display>(name: &str, offered: &[T]) -> Result<T, String> {

@@ -57,6 +57,7 @@ fn spec(directory: &Path) -> NodeSpec {
         node: ME,
         parent_pid: None,
         advertised_port: None,
+        client_ports: Vec::new(),
         all_ports: Vec::new(),
         ports: NodePorts {
             kafka: 0,

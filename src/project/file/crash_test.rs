@@ -19,6 +19,8 @@ pub(super) struct CrashTestKeys {
     also: Vec<String>,
     reset: Option<String>,
     timeout: Option<String>,
+    outage: Option<String>,
+    instances: Option<NonZeroU32>,
 }
 
 impl ProjectFile {
@@ -35,7 +37,10 @@ impl ProjectFile {
         }
         let command =
             |key, text: Option<String>| text.map(|text| self.command(key, &text)).transpose();
-        let timeout = keys.timeout.as_deref().map(parse_duration).transpose();
+        let duration = |key, text: Option<String>| {
+            let parsed = text.as_deref().map(parse_duration).transpose();
+            parsed.map_err(|error| self.mistake(&["crash-test", key], error))
+        };
         Ok(Project {
             feed: keys
                 .feed
@@ -52,7 +57,9 @@ impl ProjectFile {
             first_id: keys.first_id,
             also: keys.also,
             reset: command("reset", keys.reset)?,
-            timeout: timeout.map_err(|error| self.mistake(&["crash-test", "timeout"], error))?,
+            timeout: duration("timeout", keys.timeout)?,
+            outage: duration("outage", keys.outage)?,
+            instances: keys.instances,
             ..Project::default()
         })
     }

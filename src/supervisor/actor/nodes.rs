@@ -174,6 +174,11 @@ impl Supervisor {
             parent_pid: Some(std::process::id()),
             ports: self.spec.ports.ports_of(node),
             all_ports: self.spec.ports.nodes.clone(),
+            client_ports: self
+                .spec
+                .node_ids()
+                .map(|node| self.spec.advertised_port(node))
+                .collect(),
             advertised_port: Some(self.spec.port_in_metadata(node)),
             peers: peers.map(peer).collect(),
             data_dir: self.claimed.dir().node_data(node),

@@ -20,10 +20,11 @@ pub use error::{ControlError, ControlErrorCode, Problem};
 pub use event::{ClusterEvent, StartPhase};
 pub use exit::{LastErrors, ProcessExit};
 pub use fault::{
-    ClientEffect, ClientFault, DependencyFault, DiskFault, Fault, FaultApi, FaultId, FileClass,
-    HealScope, InjectedFault, LinkFault, ProcessFault, RequestFilter, ServiceFault,
+    ClientEffect, ClientFault, DependencyFault, DiskFault, ErrorPlace, Fault, FaultApi, FaultId,
+    FileClass, HealScope, InjectedError, InjectedFault, KafkaError, LinkFault, ProcessFault,
+    RequestFeature, RequestFilter, ServiceFault, Situation,
 };
-pub(crate) use fault::{FaultError, LinkEffect};
+pub(crate) use fault::{FaultError, LinkEffect, has_several_records};
 pub use launch_request::{AwaitedNodes, DataLocation, Features, LaunchRequest};
 pub use log_tail::{escape, is_error, last_line};
 pub use panic::Panic;

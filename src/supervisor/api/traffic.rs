@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::{ErrorCode, PAGE_CLIENT_ID};
-use chronik_model::Refusal;
 use chronik_model::defaults::MAX_SHOWN_REFUSALS;
+use chronik_model::{NodeId, Refusal};
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
-use super::fault::{Fault, FaultApi, FaultId};
+use super::fault::{Fault, FaultApi, FaultId, KafkaError, RequestFeature, Situation};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Traffic {
@@ -31,6 +31,7 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
     pub offset_changes: Vec<OffsetChange>,
+    pub resumptions: Vec<Resumption>,
     /// In the order of their results.
     #[serde(default)]
     pub transaction_ends: Vec<TransactionEnd>,
@@ -38,6 +39,8 @@ pub struct Traffic {
     #[serde(default)]
     pub late_deliveries: u32,
     pub incidents: Vec<Incident>,
+    /// When an open transaction last kept a consumer from getting its offsets (KIP-447).
+    pub offsets_unstable_at: Option<Duration>,
     pub faults: Vec<FaultPeriod>,
     /// The faults that have injected an error into a request, after which the client has had no success with such a request.
     /// An ACL may deny that request anyway.
@@ -72,8 +75,17 @@ pub struct Client {
     pub groups: BTreeSet<String>,
     /// The time of its last fetch or accepted heartbeat.
     pub last_active: Option<Duration>,
-    /// The API of its last request that got an error, such as `OffsetCommit`.
-    pub last_refused: Option<String>,
+    /// The last successful response to each kind of request.
+    pub last_success: BTreeMap<FaultApi, Success>,
+    /// Whether its last fetch had the isolation level `read_committed`.
+    pub reads_committed: bool,
+}
+
+/// A successful response.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct Success {
+    pub at: Duration,
+    pub node: NodeId,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -185,6 +197,22 @@ pub struct OffsetChange {
     pub at: Duration,
 }
 
+/// The first fetch of a partition after a consumer has asked for the offset that its group has committed.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Resumption {
+    pub client: usize,
+    pub group: Arc<str>,
+    pub partition: Partition,
+    pub committed: i64,
+    /// The offset of the fetch.
+    pub position: i64,
+    /// Whether the consumer got an error in place of `committed`, and did not ask again.
+    pub follows_error: bool,
+    /// Whether ListOffsets has given it `position`, as it does for `auto.offset.reset`.
+    pub is_listed: bool,
+    pub at: Duration,
+}
+
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Incident {
     pub client: usize,
@@ -194,8 +222,8 @@ pub struct Incident {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IncidentKind {
-    /// A response with this error code.
-    Error(i16),
+    /// A request of this kind got this error code.
+    Error(FaultApi, i16),
     /// A produce request got no response.
     NoResponse,
     /// The client joined a new generation of its group.
@@ -240,6 +268,12 @@ pub struct Activity {
     pub commits: u64,
     /// The APIs that have had a successful response.
     pub steps: BTreeSet<FaultApi>,
+    /// The features that those requests had.
+    pub features: BTreeSet<(FaultApi, RequestFeature)>,
+    /// The transactional id in the latest EndTxn request.
+    pub transactional_id: Option<String>,
+    /// The responses with an error so far, injected or not.
+    pub errors: BTreeMap<FaultApi, u64>,
     /// How often clients have registered with each transactional id and group instance id, by the step that does so.
     pub fencing_ids: BTreeMap<FaultApi, BTreeMap<String, u64>>,
 }
@@ -277,6 +311,16 @@ impl Traffic {
             .is_some_and(|client| client.id == PAGE_CLIENT_ID)
     }
 
+    /// Discards the requests from before this time. The clients and the faults stay.
+    pub fn discard_before(&mut self, time: Duration) {
+        self.batches.retain(|batch| batch.sent >= time);
+        self.fetches.retain(|fetch| fetch.at >= time);
+        self.commits.retain(|commit| commit.at >= time);
+        self.resumptions.retain(|resumption| resumption.at >= time);
+        self.transaction_ends.retain(|end| end.sent >= time);
+        self.incidents.retain(|incident| incident.at >= time);
+    }
+
     /// The consumer groups that clients have joined or committed offsets to.
     pub fn groups(&self) -> BTreeSet<&str> {
         let joined = self.clients.iter().flat_map(|client| &client.groups);
@@ -288,6 +332,25 @@ impl Traffic {
     /// zero.
     pub fn time_since_start(&self, timestamp_ms: i64) -> Duration {
         Duration::from_millis(timestamp_ms.saturating_sub(self.started_ms).max(0) as u64)
+    }
+}
+
+impl Resumption {
+    /// Whether the consumer has begun at the start or the end of the log, in place of its committed offset.
+    pub fn has_jumped(&self) -> bool {
+        self.is_listed && self.position != self.committed
+    }
+}
+
+impl Activity {
+    /// Whether clients have sent a request for which Kafka could have returned this error.
+    pub fn could_get(&self, error: KafkaError) -> bool {
+        let has_feature = error
+            .only
+            .is_none_or(|feature| self.features.contains(&(error.api, feature)));
+        let can_happen = error.situation != Situation::PendingOffsets
+            || self.steps.contains(&FaultApi::TxnOffsetCommit);
+        self.steps.contains(&error.api) && has_feature && can_happen
     }
 }
 

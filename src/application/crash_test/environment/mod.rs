@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chronik_client::admin::CoordinatorOf;
 use chronik_model::NodeId;
 use chronik_model::rule::{Column, Rule, Side};
 use chronik_protocol::records::Record;
@@ -86,7 +87,7 @@ pub(super) trait Environment {
     async fn leaders(&self) -> Result<BTreeMap<Partition, NodeId>>;
 
     /// `None` if the coordinator's address is not that of a node.
-    async fn coordinator(&self, group: &str) -> Result<Option<NodeId>>;
+    async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>>;
 
     /// The assigned topics of each member of a group, by its id.
     async fn members(&self, group: &str) -> Result<BTreeMap<String, Vec<String>>>;

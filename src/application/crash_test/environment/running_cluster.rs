@@ -217,11 +217,9 @@ impl Environment for RunningCluster<'_> {
         Ok(partitions(&view).filter_map(with_leader).collect())
     }
 
-    async fn coordinator(&self, group: &str) -> Result<Option<NodeId>> {
+    async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>> {
         let reader = &self.reader;
-        let address = reader
-            .coordinator_address(CoordinatorOf::Group, group)
-            .await?;
+        let address = reader.coordinator_address(key_type, key).await?;
         Ok((1..)
             .zip(&reader.brokers)
             .find(|(_, broker)| **broker == address)

@@ -70,9 +70,14 @@ impl Harness<'_> {
             let missing = report.rules.iter().map(|rule| rule.keys - rule.done).sum();
             self.waiting_for
                 .send_replace(format_count(missing, "output"));
+            let defect = self.checker.new_defect(&report);
             self.checker.recording = report.recording;
+            if let Some(defect) = defect {
+                return Err(RoundEnd::Defect(Box::new(defect)));
+            }
             if let Some(status) = status {
                 self.waiting_for.send_replace(REACTION.into());
+                self.activity = self.environment.activity().await?;
                 return end_with(status);
             }
             let pause = CHECK_EVERY + last.at.elapsed() / 10;

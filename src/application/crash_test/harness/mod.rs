@@ -6,13 +6,19 @@
 //! | hold | [`Harness::hold`], [`Harness::inject`], [`Harness::release`], [`Harness::release_all`], and [`Harness::relays`] |
 //! | kill, start, signal | [`service`] |
 //! | wait | [`Harness::wait_for`], [`Harness::wait`], [`Harness::pass_time`] |
+//! | look at the state | [`state`] |
 //! | check | [`check`] |
+//! | go on after a defect | [`recovery`] |
 //!
 //! The harness has no task of its own. While a round waits, the harness sends the feed, looks at the relays, and starts
 //! the service again if it has exited.
 
 mod check;
+mod first_start;
+mod guess;
+mod recovery;
 mod service;
+mod state;
 
 use std::future::pending;
 use std::time::Duration;
@@ -25,6 +31,8 @@ use chronik_supervisor::{
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+pub(super) use self::first_start::first_start;
+pub(super) use self::guess::project_lines;
 use super::checker::Checker;
 use super::dependency::DependencyRelay;
 use super::environment::Environment;
@@ -34,7 +42,9 @@ use super::instances::Instances;
 use super::launcher::Launcher;
 use super::profile::ServiceProfile;
 use super::wait_limits::WaitLimits;
-use super::{CrashTestPlan, LOG_MARK};
+use super::{CrashTestPlan, LOG_MARK, Round};
+use crate::known_defects::FoundDefect;
+use crate::round::SurvivedOutage;
 
 /// The time between two records of the steady feed, and between two looks at the relays.
 const TICK: Duration = Duration::from_millis(25);
@@ -62,28 +72,43 @@ pub(super) struct Testbed<'a> {
     pub relays: Vec<DependencyRelay>,
 }
 
+/// What the rounds have found out for the report, beside their statuses.
+#[derive(Default)]
+pub(super) struct RoundNotes {
+    /// The error of the present sweep that has hit last.
+    pub last_fault: Option<Round>,
+    /// The error of the present sweep that has shown a defect.
+    pub defect_fault: Option<Round>,
+    /// See [`RoundResult::outage`](crate::round::RoundResult::outage).
+    pub outage: Option<SurvivedOutage>,
+    pub defects: Vec<FoundDefect>,
+    /// See [`CrashTestResult::second_instance`](crate::round::CrashTestResult::second_instance).
+    pub second_instance: Option<String>,
+}
+
 /// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
 pub(super) struct Harness<'a> {
-    pub plan: CrashTestPlan,
-    pub environment: Box<dyn Environment + 'a>,
+    plan: CrashTestPlan,
+    environment: Box<dyn Environment + 'a>,
     launcher: Box<dyn Launcher + 'a>,
-    pub feed: Feed,
+    feed: Feed,
     /// One for each dependency of the plan.
-    pub relays: Vec<DependencyRelay>,
-    pub instances: Instances,
-    pub checker: Checker,
-    pub profile: ServiceProfile,
+    relays: Vec<DependencyRelay>,
+    instances: Instances,
+    checker: Checker,
+    profile: ServiceProfile,
+    notes: RoundNotes,
     /// The Kafka requests of the service, as counted at the last tick.
-    pub activity: Activity,
+    activity: Activity,
     /// The Kafka requests of the service, as counted when the newest instance started.
-    pub before_start: Activity,
+    before_start: Activity,
     /// The time from which the recorded traffic counts.
-    pub cluster_started: Instant,
-    pub first_connected: Instant,
+    cluster_started: Instant,
+    first_connected: Instant,
     /// When the steady feed writes its next record.
     next_record: Instant,
     /// The event that the round waits for, as a phrase for the user.
-    pub waiting_for: watch::Sender<String>,
+    waiting_for: watch::Sender<String>,
 }
 
 impl<'a> Harness<'a> {
@@ -106,6 +131,7 @@ impl<'a> Harness<'a> {
             relays: testbed.relays,
             instances: Instances::default(),
             profile: ServiceProfile::default(),
+            notes: RoundNotes::default(),
             activity: Activity::default(),
             before_start: Activity::default(),
             cluster_started: now - uptime,
@@ -249,6 +275,11 @@ impl<'a> Harness<'a> {
     /// Whether the service sends such requests for ordinary records, and not only under a fault.
     pub(super) fn has_regular_step(&self, step: FaultApi) -> bool {
         self.has_step(step) && !self.profile.triggers.contains_key(&step)
+    }
+
+    /// Whether the service produces only under a fault, as it does for a dead letter.
+    pub(super) fn has_rare_producer(&self) -> bool {
+        self.profile.triggers.contains_key(&FaultApi::Produce)
     }
 
     /// The topic to which the service writes most of its ordinary outputs; `None` for a sink.

@@ -124,6 +124,11 @@ impl Harness<'_> {
         self.instances.signal_all(Signal::SIGSTOP).await?;
         self.release_all().await?;
         self.record(ServiceFault::Pause).await?;
+        self.take_partitions().await
+    }
+
+    /// Removes the members of all instances from their groups, as a session timeout would.
+    pub(crate) async fn take_partitions(&mut self) -> Outcome {
         self.instances.forget_members();
         self.remove_unassigned_members().await
     }

@@ -26,15 +26,15 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 /// partition of each topic gets a transaction of `size`.
 async fn hold_fetches_and_abort(harness: &mut Harness<'_>, size: TransactionSize) -> Outcome {
     build_backlog(harness).await?;
-    let topics = harness.plan.feed.topics.len();
-    let records = harness.feed.next_records(Input::OnePerPartition)?;
+    let topics = harness.plan().feed.topics.len();
+    let records = harness.next_records(Input::OnePerPartition)?;
     for (index, record) in records.iter().enumerate() {
         let size = if index < topics {
             size
         } else {
             TransactionSize::OneRecord
         };
-        harness.environment.write_aborted(record, size).await?;
+        harness.environment().write_aborted(record, size).await?;
     }
     Ok(())
 }

@@ -1,30 +1,37 @@
-//! `dependency-outage`: cuts off one dependency after the other, under load.
+//! `dependency-outage`: cuts off one dependency after the other, until the service reacts, and then under load.
 
 use std::time::Duration;
 
 use chronik_supervisor::DependencyFault;
 
 use super::shared::messages::{for_each_dependency, missed_dependency, record_fault};
+use super::shared::outage::{wait_for_reaction, wait_out_backoff};
 use crate::crash_test::error::Outcome;
+use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 
-/// Longer than three retries with pauses of a second.
-const OUTAGE: Duration = Duration::from_secs(5);
+/// Long enough to fill the queue of a service that does not wait for its writes.
+const OUTAGE_UNDER_LOAD: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_dependency(harness, cut_off).await
 }
 
 async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
-    let relay = harness.relays[dependency].clone();
+    let relay = harness.relays()[dependency].clone();
     let messages = relay.message_count();
+    let failures = relay.failures();
 
     record_fault(harness, dependency, DependencyFault::Down).await?;
     relay.cut_off();
-    let outage = OUTAGE.max(harness.profile.commit_interval) + MOMENT;
+    // With more inputs, the first attempts for those would look like retries.
+    harness.feed(Input::Records(harness.feed_state().sample_count()))?;
+    let backoff = wait_for_reaction(harness, |_| relay.failures(), failures).await?;
+    let outage = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval) + MOMENT;
     harness.pass_time(Load::Steady, outage).await?;
     relay.heal();
+    wait_out_backoff(harness, backoff).await?;
     record_fault(harness, dependency, DependencyFault::Up).await?;
 
     harness.catch_up().await?;

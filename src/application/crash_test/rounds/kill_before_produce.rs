@@ -36,16 +36,16 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome {
     hit_request(harness, FaultApi::Produce, hold).await?;
     // A service that commits by hand may have left auto commit on, too.
-    let until_commit = harness.profile.commit_interval.max(AUTO_COMMIT) + MOMENT;
+    let until_commit = harness.profile().commit_interval.max(AUTO_COMMIT) + MOMENT;
     harness.pass_time(Load::Steady, until_commit).await?;
     harness.kill_and_restart().await
 }
 
 /// While all outputs are held, a service that waits for its first topic never gets to the next one.
 async fn hold_each_topic(harness: &mut Harness<'_>) -> Outcome {
-    let all_batches = harness.checker.recording.traffic.batches.len();
+    let all_batches = harness.checker().recording.traffic.batches.len();
     let holds: Vec<_> = harness
-        .checker
+        .checker()
         .output_batches()
         .into_iter()
         .filter(|(_, batches)| *batches < all_batches)
@@ -60,11 +60,12 @@ async fn hold_each_topic(harness: &mut Harness<'_>) -> Outcome {
 /// Holds the outputs for one leader, so that later outputs overtake them. The service may happen to wait for just that
 /// leader, so each has its turn, unless commits are too rare for that.
 async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
-    let leaders = BTreeSet::from_iter(used_leaders(harness, harness.checker.main_output()).await?);
+    let leaders =
+        BTreeSet::from_iter(used_leaders(harness, harness.checker().main_output()).await?);
     if leaders.len() < 2 {
         return Ok(());
     }
-    let commit_interval = harness.profile.commit_interval;
+    let commit_interval = harness.profile().commit_interval;
     let turns = if commit_interval < AUTO_COMMIT / 2 {
         ATTEMPTS
     } else {
@@ -89,7 +90,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
 /// An asynchronous commit without offsets can cover the next batch, but only if that is waiting already. So the service
 /// gets a backlog, and its produce requests pass one at a time, until a commit has overtaken one.
 async fn hold_each_request(harness: &mut Harness<'_>) -> Outcome {
-    let profile = &harness.profile;
+    let profile = harness.profile();
     if !harness.has_step(FaultApi::OffsetCommit) || profile.commit_interval > AUTO_COMMIT / 2 {
         return Ok(());
     }
@@ -105,7 +106,7 @@ async fn hold_each_request(harness: &mut Harness<'_>) -> Outcome {
         if previous.is_some() && report.has(FindingKind::MissingOutput) {
             return harness.kill_and_restart().await;
         }
-        if count >= MIN_HOLDS && !harness.checker.has_seen_early_commit {
+        if count >= MIN_HOLDS && !harness.checker().has_seen_early_commit {
             break;
         }
         let hold = harness.hold(effect(FaultApi::Produce)).await?;
@@ -114,7 +115,7 @@ async fn hold_each_request(harness: &mut Harness<'_>) -> Outcome {
         }
         let waiting = report.rules.iter().map(|rule| rule.keys - rule.done).max();
         harness.feed(Input::Records(backlog.saturating_sub(waiting.unwrap_or(0))))?;
-        let is_hit = |harness: &Harness<'_>| harness.activity.last_hit == Some(hold);
+        let is_hit = |harness: &Harness<'_>| harness.activity().last_hit == Some(hold);
         harness.wait(Load::Idle, MOMENT, is_hit).await?;
     }
     Ok(())

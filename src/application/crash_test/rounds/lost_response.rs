@@ -22,7 +22,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
 async fn lose_ack_in_backlog(harness: &mut Harness<'_>) -> Outcome {
     let backlog = build_backlog(harness).await?;
     harness.pass_time(Load::Idle, MOMENT).await?;
-    let loss = lost_response(FaultApi::Produce, harness.checker.main_output());
+    let loss = lost_response(FaultApi::Produce, harness.checker().main_output());
     let loss = harness.hold(loss).await?;
     harness.feed(Input::Burst)?;
     harness.release(backlog).await?;

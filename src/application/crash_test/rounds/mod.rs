@@ -5,7 +5,9 @@
 
 mod aborted_input;
 mod bad_input;
+mod broker_kill;
 mod dependency_outage;
+mod evidence;
 mod failed_write;
 mod frozen_instance;
 mod kill_after;
@@ -13,17 +15,20 @@ mod kill_after_write;
 mod kill_before;
 mod kill_before_produce;
 mod kill_before_write;
-mod leader_kill;
+mod large_batches;
 mod lost_response;
 mod lost_write_response;
 mod no_fault;
 mod no_offsets;
+mod produce_outage;
+mod refused_commit;
 mod retention;
 mod retry;
 mod second_instance;
 mod shared;
 mod sigterm;
 mod table;
+mod without_group;
 mod write_error;
 
 use std::fmt;
@@ -31,14 +36,16 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use chronik_supervisor::FaultApi;
+use clap::ValueEnum;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+pub(super) use self::evidence::{Evidence, RoundTraffic};
 use self::table::KINDS;
 use super::error::Outcome;
 use super::harness::Harness;
 use super::profile::Trigger;
-use crate::fault::STEPS;
+use crate::fault::{ErrorSequence, STEPS};
 
 /// A row of the table. In its name and its description, `{step}` stands for a Kafka request.
 struct RoundKind {
@@ -47,6 +54,8 @@ struct RoundKind {
     description: &'static str,
     needs: &'static [Precondition],
     selection: Selection,
+    /// The round passes only if the traffic shows this.
+    evidence: Evidence,
     /// About how long the round takes for a fast service.
     seconds: u64,
     /// The fault that causes a step again, if the service first takes that step in this round.
@@ -59,6 +68,8 @@ enum RoundFunction {
     Once(for<'h> fn(&'h mut Harness<'_>) -> LocalBoxFuture<'h, Outcome>),
     /// Gives one round for each of [`STEPS`].
     AtEachStep(for<'h> fn(&'h mut Harness<'_>, FaultApi) -> LocalBoxFuture<'h, Outcome>),
+    /// Gives one round for each kind of request, which injects each of its errors.
+    Sweep,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,9 +77,12 @@ pub(super) enum Precondition {
     /// The service sends this request.
     Step(FaultApi),
     Commits,
+    /// The commits name a member of the group, so the coordinator refuses them after a rebalance.
+    MemberCommits,
     /// The test writes the inputs, and not a command of the user.
     OwnFeed,
     InputSchema,
+    /// If the service has a group, its input has several partitions.
     SeveralPartitions,
     /// The user has not ruled out that a producer of the input uses transactions.
     TransactionalInput,
@@ -87,11 +101,14 @@ pub(super) enum Selection {
     OnRequest,
 }
 
-/// One round, such as `sigterm` or `kill-before-produce`. Its text form is its name.
+/// One round, such as `sigterm` or `kill-before-produce`. Its text form is its name. A sweep can be narrowed to one error,
+/// as in `retry-fetch:NOT_LEADER_OR_FOLLOWER`.
 #[derive(Clone, Copy)]
 pub struct Round {
     kind: &'static RoundKind,
     step: Option<FaultApi>,
+    /// An index in [`ErrorSequence::all_of`] the step.
+    errors: Option<usize>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -104,13 +121,21 @@ impl Round {
         let has_step = |kind: &RoundKind| matches!(kind.run, RoundFunction::AtEachStep(_));
         let mut all = Vec::new();
         for kinds in KINDS.chunk_by(|first, next| has_step(first) && has_step(next)) {
-            let steps: &[_] = if has_step(&kinds[0]) {
-                &STEPS.map(Some)
-            } else {
-                &[None]
+            let steps: Vec<_> = match kinds[0].run {
+                RoundFunction::Once(_) => vec![None],
+                RoundFunction::AtEachStep(_) => STEPS.map(Some).into(),
+                RoundFunction::Sweep => FaultApi::value_variants()
+                    .iter()
+                    .copied()
+                    .map(Some)
+                    .collect(),
             };
-            for &step in steps {
-                all.extend(kinds.iter().map(|kind| Self { kind, step }));
+            for step in steps {
+                all.extend(kinds.iter().map(|kind| Self {
+                    kind,
+                    step,
+                    errors: None,
+                }));
             }
         }
         all
@@ -128,7 +153,52 @@ impl Round {
 
     /// Describes the round's fault in one or two sentences.
     pub fn description(self) -> String {
-        self.with_step(self.kind.description)
+        match self.errors() {
+            Some(errors) => errors.describe(),
+            None => self.with_step(self.kind.description),
+        }
+    }
+
+    /// For a sweep, the round for each of its errors. Empty for another round.
+    pub fn with_each_error(self) -> impl Iterator<Item = Self> {
+        let count = match self.step {
+            Some(step) if self.is_sweep() => ErrorSequence::all_of(step).len(),
+            _ => 0,
+        };
+        (0..count).map(move |index| Self {
+            errors: Some(index),
+            ..self
+        })
+    }
+
+    /// The round with all its errors.
+    pub(super) fn whole(self) -> Self {
+        Self {
+            errors: None,
+            ..self
+        }
+    }
+
+    fn errors(self) -> Option<ErrorSequence> {
+        Some(ErrorSequence::all_of(self.step?).swap_remove(self.errors?))
+    }
+
+    fn expect_step(self) -> FaultApi {
+        self.step.expect("`all` has given the round a step")
+    }
+
+    pub(super) fn is_sweep(self) -> bool {
+        matches!(self.kind.run, RoundFunction::Sweep)
+    }
+
+    pub(super) fn evidence(self) -> Evidence {
+        match self.step {
+            // The service must have the records, so no fault holds this response.
+            Some(FaultApi::Fetch) if self.kind.name == table::KILL_AFTER => {
+                Evidence::UnfinishedInputs
+            }
+            _ => self.kind.evidence,
+        }
     }
 
     /// Whether the round runs only with `--also` or `--only`.
@@ -172,16 +242,20 @@ impl Round {
     }
 
     pub(super) fn preconditions(self) -> impl Iterator<Item = Precondition> {
-        let step = self.step.map(Precondition::Step);
+        // A service sends these two only after an event that its sweep may have to cause first.
+        let step = self.step.map(|step| match step {
+            FaultApi::LeaveGroup => Precondition::Step(FaultApi::JoinGroup),
+            FaultApi::OffsetForLeaderEpoch => Precondition::Step(FaultApi::Fetch),
+            other => Precondition::Step(other),
+        });
         step.into_iter().chain(self.kind.needs.iter().copied())
     }
 
     pub(super) async fn run(self, harness: &mut Harness<'_>) -> Outcome {
         match self.kind.run {
             RoundFunction::Once(run) => run(harness).await,
-            RoundFunction::AtEachStep(run) => {
-                run(harness, self.step.expect("`all` has given it a step")).await
-            }
+            RoundFunction::AtEachStep(run) => run(harness, self.expect_step()).await,
+            RoundFunction::Sweep => Box::pin(retry::run(harness, self)).await,
         }
     }
 
@@ -193,7 +267,9 @@ impl Round {
 
 impl PartialEq for Round {
     fn eq(&self, other: &Self) -> bool {
-        std::ptr::eq(self.kind, other.kind) && self.step == other.step
+        std::ptr::eq(self.kind, other.kind)
+            && self.step == other.step
+            && self.errors == other.errors
     }
 }
 
@@ -201,7 +277,11 @@ impl Eq for Round {}
 
 impl fmt::Display for Round {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.with_step(self.kind.name))
+        let name = self.with_step(self.kind.name);
+        match self.errors() {
+            Some(errors) => f.pad(&format!("{name}:{errors}")),
+            None => f.pad(&name),
+        }
     }
 }
 
@@ -217,6 +297,7 @@ impl FromStr for Round {
     fn from_str(name: &str) -> Result<Self, UnknownRound> {
         Self::all()
             .into_iter()
+            .flat_map(|round| std::iter::once(round).chain(round.with_each_error()))
             .find(|round| round.to_string() == name)
             .ok_or(UnknownRound)
     }
@@ -245,7 +326,7 @@ mod tests {
         match kind.selection {
             Selection::Always => None,
             Selection::OnRequest => Some("optional"),
-            _ if matches!(kind.run, RoundFunction::AtEachStep(_)) => Some("requests"),
+            _ if !matches!(kind.run, RoundFunction::Once(_)) => Some("requests"),
             _ if kind.needs.contains(&Precondition::Dependency) => Some("dependency"),
             _ => Some("outages"),
         }

@@ -17,16 +17,16 @@ const WARM_UP: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     let began = Instant::now();
-    let fed_before = harness.feed.last;
-    harness.feed(Input::Records(harness.feed.sample_count()))?;
+    let fed_before = harness.feed_state().last;
+    harness.feed(Input::Records(harness.feed_state().sample_count()))?;
     let caught_up = harness.catch_up().await;
     if let Err(RoundEnd::Status(_)) = caught_up {
         check_samples(harness)?;
     }
     caught_up?;
 
-    let records = (harness.feed.last - fed_before) as u32;
-    harness.profile.time_per_record = began.elapsed().saturating_sub(WARM_UP) / records;
+    let records = (harness.feed_state().last - fed_before) as u32;
+    harness.profile_mut().time_per_record = began.elapsed().saturating_sub(WARM_UP) / records;
     measure_commit_interval(harness).await?;
     if !harness.has_committed() {
         // A service that rebalances for ever has fallen behind meanwhile.
@@ -39,7 +39,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 
 async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
     let within = if harness.has_step(FaultApi::JoinGroup) {
-        harness.plan.timeout
+        harness.plan().timeout
     } else if harness.has_step(FaultApi::Fetch) {
         // A consumer without a group may keep its offsets elsewhere.
         AUTO_COMMIT + MOMENT
@@ -47,7 +47,7 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
         return Ok(());
     };
     let waiting = Instant::now();
-    harness.waiting_for.send_replace("a commit".into());
+    harness.show_waiting_for("a commit");
     if !harness
         .wait(Load::Steady, within, Harness::has_committed)
         .await?
@@ -55,17 +55,17 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
         return Ok(());
     }
     // A client starts its timers at about the time when it connects.
-    harness.profile.commit_interval = harness.first_connected.elapsed();
+    harness.profile_mut().commit_interval = harness.first_connected().elapsed();
     if waiting.elapsed() < MOMENT {
         // Some services commit their first records at once, and later ones rarely.
         harness.pass_time(Load::Idle, MOMENT).await?;
-        let commits = harness.activity.commits;
+        let commits = harness.activity().commits;
         harness
             .wait_for("a commit", Load::Steady, |harness| {
-                harness.activity.commits > commits
+                harness.activity().commits > commits
             })
             .await?;
-        harness.profile.commit_interval = waiting.elapsed();
+        harness.profile_mut().commit_interval = waiting.elapsed();
     }
     Ok(())
 }
@@ -73,23 +73,23 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
 /// Fails if the feed may have caused the failure of this round. It numbers some fields of a sample and repeats the
 /// others, and a correct service may have a foreign key or a unique column for either.
 fn check_samples(harness: &Harness<'_>) -> Result<(), CrashTestError> {
-    let report = ApplicationReport::new(harness.checker.recording.clone());
+    let report = ApplicationReport::new(harness.checker().recording.clone());
     let has_samples = harness
-        .plan
+        .plan()
         .feed
         .topics
         .values()
         .any(|samples| !samples.is_empty());
     let rejects_records =
-        report.has(FindingKind::MissingOutput) || harness.instances.exits >= MAX_EXITS;
+        report.has(FindingKind::MissingOutput) || harness.instances().exits >= MAX_EXITS;
     if !has_samples || !rejects_records {
         return Ok(());
     }
     let has_done = |count| report.rules.iter().any(|rule| rule.done == count);
-    if has_done(1) || has_done(harness.feed.sample_count()) {
+    if has_done(1) || has_done(harness.feed_state().sample_count()) {
         return Err(CrashTestError::RepeatedSamples);
     }
-    match harness.feed.event_id_path() {
+    match harness.feed_state().event_id_path() {
         Some(path) => Err(CrashTestError::ChangedSamples(path)),
         None => Ok(()),
     }

@@ -17,7 +17,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     harness.spawn().await?;
     // Some consumers commit their start offsets before they fetch.
     let is_up =
-        |harness: &Harness<'_>| harness.has_started() || harness.activity.last_hit == Some(hold);
+        |harness: &Harness<'_>| harness.has_started() || harness.activity().last_hit == Some(hold);
     if !harness
         .wait_for("the service to start", Load::Idle, is_up)
         .await?
@@ -36,13 +36,13 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 
 /// Deletes the processed inputs and their offsets, as retention would. A service that starts at the earliest offset then
 /// repeats nothing.
-async fn expire_inputs(harness: &Harness<'_>) -> Outcome {
-    let ends = harness.checker.input_ends();
-    harness.environment.delete_records(&ends).await?;
+pub(super) async fn expire_inputs(harness: &Harness<'_>) -> Outcome {
+    let ends = harness.checker().input_ends();
+    harness.environment().delete_records(&ends).await?;
     let partitions: Vec<_> = ends.keys().collect();
-    for group in harness.checker.topics.committed.keys() {
+    for group in harness.checker().topics.committed.keys() {
         harness
-            .environment
+            .environment()
             .delete_offsets(group, &partitions)
             .await?;
     }

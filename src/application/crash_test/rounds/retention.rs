@@ -13,14 +13,14 @@ use crate::crash_test::wait_limits::MOMENT;
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     harness.stop().await?;
     harness.check().await?;
-    let unread_from = harness.checker.input_ends();
+    let unread_from = harness.checker().input_ends();
 
     harness.feed_and_wait(Input::Burst).await?;
     harness.check().await?;
-    harness.checker.ignore_inputs_since(&unread_from);
+    harness.ignore_inputs_since(&unread_from);
     harness
-        .environment
-        .delete_records(&harness.checker.input_ends())
+        .environment()
+        .delete_records(&harness.checker().input_ends())
         .await?;
     harness.record(ServiceFault::ExpiredInput).await?;
 

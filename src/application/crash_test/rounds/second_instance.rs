@@ -27,15 +27,18 @@ enum Writes {
 }
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
+    if !harness.has_step(FaultApi::JoinGroup) {
+        return super::without_group::run(harness).await;
+    }
     let has_moved = scale_out_and_in(harness).await?;
-    if let Some(obstacle) = harness.profile.second_instance.obstacle() {
+    if let Some(obstacle) = harness.profile().second_instance.obstacle() {
         return rebalance_without_second(harness, &obstacle).await;
     }
     if !has_moved {
         return Err(no_partition_moved());
     }
     harness.catch_up().await?;
-    if harness.instances.count() == 1 {
+    if harness.instances().count() == 1 {
         replace_instance(harness).await?;
     }
     Ok(())
@@ -48,8 +51,8 @@ async fn replace_instance(harness: &mut Harness<'_>) -> Outcome {
     harness.assign_new_members().await?;
     spawn_second(harness).await?;
     let has_connected = |harness: &Harness<'_>| {
-        harness.activity.connections > harness.before_start.connections
-            || harness.instances.has_newest_exited
+        harness.activity().connections > harness.before_start().connections
+            || harness.instances().has_newest_exited
     };
     harness
         .wait_for("the second instance", Load::Steady, has_connected)
@@ -62,7 +65,7 @@ async fn replace_instance(harness: &mut Harness<'_>) -> Outcome {
 
     harness.pass_time(Load::Steady, MOMENT).await?;
     scale_in(harness, Age::Older).await?;
-    if harness.plan.feed.command.is_some() {
+    if harness.plan().feed.command.is_some() {
         // The command may need the port of the first instance.
         harness.redeploy().await?;
     }
@@ -116,7 +119,7 @@ async fn join_and_leave(harness: &mut Harness<'_>, writes: Writes) -> Outcome<Re
 
     harness.record(ServiceFault::ExtraMember).await?;
     let mut membership = JoinSet::new();
-    membership.spawn(harness.environment.join_group(member).await?);
+    membership.spawn(harness.environment().join_group(member).await?);
     if writes == Writes::Held {
         hold_writes_until(harness, has_revoked).await?;
     }
@@ -128,7 +131,7 @@ async fn join_and_leave(harness: &mut Harness<'_>, writes: Writes) -> Outcome<Re
     let refusal = membership.try_join_next().and_then(Result::ok);
     membership.shutdown().await;
     let id = state.borrow().id.clone();
-    harness.environment.remove_member(&group, &id).await?;
+    harness.environment().remove_member(&group, &id).await?;
     harness
         .pass_time(Load::Steady, heartbeat_interval(harness))
         .await?;
@@ -140,10 +143,10 @@ async fn join_and_leave(harness: &mut Harness<'_>, writes: Writes) -> Outcome<Re
 
 /// A member for the first group that has an input assigned.
 async fn extra_member(harness: &Harness<'_>) -> Outcome<Option<ExtraMember>> {
-    let inputs = harness.plan.input_topics();
-    for group in harness.checker.recording.traffic.groups() {
+    let inputs = harness.plan().input_topics();
+    for group in harness.checker().recording.traffic.groups() {
         let input = harness
-            .environment
+            .environment()
             .members(group)
             .await?
             .into_values()

@@ -28,12 +28,12 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     if harness.has_regular_step(produce) {
         hit_request(harness, produce, ClientEffect::HoldRequests(produce)).await?;
         terminate(harness).await?;
-    } else if !harness.relays.is_empty() {
+    } else if !harness.relays().is_empty() {
         hold_all_messages(harness).await?;
         harness.pass_time(Load::Steady, MOMENT).await?;
         terminate(harness).await?;
     }
-    if harness.instances.may_have_killed_children {
+    if harness.instances().may_have_killed_children {
         return Err(RoundEnd::not_tested(
             "the container has several processes, and the test cannot see whether they were killed without a shutdown when the main one exited; a script should start the service with `exec`",
         ));
@@ -44,8 +44,8 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 /// Sends SIGTERM at the first fetch after the idle end of the previous round. Under load, a service that flushes full
 /// batches may have an empty buffer at each signal. A single record stays in the buffer.
 async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
-    let before = harness.activity.fetched;
-    let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
+    let before = harness.activity().fetched;
+    let has_fetched = |harness: &Harness<'_>| harness.activity().fetched > before;
     if !harness
         .wait_for("a fetch", Load::Watched, has_fetched)
         .await?
@@ -57,8 +57,8 @@ async fn terminate_at_first_record(harness: &mut Harness<'_>) -> Outcome {
 
 /// Sends SIGTERM, and keeps the holds for a moment longer. Returns when the next instance has started.
 async fn terminate(harness: &mut Harness<'_>) -> Outcome {
-    let exits = harness.instances.exits;
-    let has_exited = |harness: &Harness<'_>| harness.instances.exits > exits;
+    let exits = harness.instances().exits;
+    let has_exited = |harness: &Harness<'_>| harness.instances().exits > exits;
     let began = Instant::now();
     harness.send_sigterm(Age::Older).await?;
     // Keep feeding: an empty poll makes many services flush, which would hide a missing flush at shutdown.

@@ -1,17 +1,18 @@
 //! `write-error`: the dependency answers one statement with an error. PostgreSQL raises a deadlock, and HTTP gives status 503.
 //!
 //! The failed statement has no effect. The service may retry it, exit, or write a dead letter. The idle service gets one
-//! record after the other, and each time the error hits a statement that it has not hit yet.
-
-use std::collections::HashSet;
+//! record after the other, and each time the error hits a statement that it has not hit yet. Each kind of statement
+//! then gets the error again, at each attempt, until the service reacts.
 
 use chronik_supervisor::DependencyFault;
+use indexmap::{IndexMap, IndexSet};
 use tokio::sync::oneshot;
 
 use super::shared::messages::{
     MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
     record_fault, sweep_was_cut, try_without_tls,
 };
+use super::shared::outage::{wait_for_reaction, wait_out_backoff};
 use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -26,11 +27,21 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
     require_readable_protocol(harness, dependency).await?;
     learn_idle_messages(harness).await?;
     harness.wait_for_rules().await?;
-    let samples = harness.feed.sample_count();
+    let samples = harness.feed_state().sample_count();
     let mut max_statements = 0;
+    let mut first_statements = IndexMap::new();
     for sample in 0..samples.min(MAX_SAMPLES) {
         let statements = reject_each_statement(harness, dependency, sample).await?;
-        max_statements = max_statements.max(statements);
+        max_statements = max_statements.max(statements.len() as u32);
+        for statement in statements
+            .into_iter()
+            .filter(Statement::is_first_of_its_shape)
+        {
+            first_statements.entry(statement).or_insert(sample);
+        }
+    }
+    for (statement, sample) in first_statements {
+        reject_until_reaction(harness, dependency, statement, sample).await?;
     }
     let has_hit_batch = reject_within_batch(harness, dependency, max_statements).await?;
     if !has_hit_batch && max_statements == 0 {
@@ -43,17 +54,17 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
     Ok(())
 }
 
-/// Returns the number of statements that the records of this sample have caused.
+/// Returns the statements that the records of this sample have caused.
 async fn reject_each_statement(
     harness: &mut Harness<'_>,
     dependency: usize,
     sample: u64,
-) -> Outcome<u32> {
-    let mut rejected = HashSet::new();
-    for count in 0..MAX_MESSAGES {
+) -> Outcome<IndexSet<Statement>> {
+    let mut rejected = IndexSet::new();
+    for _ in 0..MAX_MESSAGES {
         let known = rejected.clone();
         let held =
-            harness.relays[dependency].reject_first(move |statement| !known.contains(statement));
+            harness.relays()[dependency].reject_first(move |statement| !known.contains(statement));
         harness.feed(Input::Sample(sample))?;
         harness.wait_for_rules_or(|| !held.is_empty()).await?;
         // Statements can follow the output, such as the one that marks it as sent.
@@ -61,12 +72,31 @@ async fn reject_each_statement(
             .wait(Load::Idle, 2 * MOMENT, |_| !held.is_empty())
             .await?;
         let Some(statement) = release_error(harness, dependency, held).await? else {
-            return Ok(count);
+            break;
         };
         rejected.insert(statement);
         harness.catch_up().await?;
     }
-    Ok(MAX_MESSAGES)
+    Ok(rejected)
+}
+
+/// Feeds one record of a sample, and fails each attempt of one of its statements.
+async fn reject_until_reaction(
+    harness: &mut Harness<'_>,
+    dependency: usize,
+    statement: Statement,
+    sample: u64,
+) -> Outcome {
+    let relay = harness.relays()[dependency].clone();
+    let failures = relay.failures();
+    record_fault(harness, dependency, DependencyFault::RejectRepeatedly).await?;
+    relay.reject_each_like(statement);
+    harness.feed(Input::Sample(sample))?;
+    let backoff = wait_for_reaction(harness, |_| relay.failures(), failures).await?;
+    relay.heal();
+    wait_out_backoff(harness, backoff).await?;
+    record_fault(harness, dependency, DependencyFault::Up).await?;
+    harness.catch_up().await
 }
 
 /// Lets the statements of one record pass, and hits the next one under load. Returns whether a statement got the error.
@@ -76,7 +106,7 @@ async fn reject_within_batch(
     per_record: u32,
 ) -> Outcome<bool> {
     let mut passed = 0..per_record;
-    let held = harness.relays[dependency].reject_first(move |_| passed.next().is_none());
+    let held = harness.relays()[dependency].reject_first(move |_| passed.next().is_none());
     harness.feed(Input::Burst)?;
     let within = batch_timeout(harness);
     harness
@@ -93,7 +123,7 @@ async fn release_error(
     dependency: usize,
     mut held: oneshot::Receiver<HeldRejection>,
 ) -> Outcome<Option<Statement>> {
-    harness.relays[dependency].heal();
+    harness.relays()[dependency].heal();
     let Ok(rejection) = held.try_recv() else {
         return Ok(None);
     };
@@ -103,7 +133,7 @@ async fn release_error(
 
 /// Ends the round unless the relay can read the messages to a dependency.
 async fn require_readable_protocol(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
-    let relay = harness.relays[dependency].clone();
+    let relay = harness.relays()[dependency].clone();
     if relay.protocol() == Protocol::PostgresWithTls {
         try_without_tls(harness, dependency).await?;
     }
@@ -120,7 +150,7 @@ async fn require_readable_protocol(harness: &mut Harness<'_>, dependency: usize)
 }
 
 fn not_tested(harness: &Harness<'_>, dependency: usize, why: &str) -> RoundEnd {
-    let address = harness.plan.dependencies[dependency].address();
+    let address = harness.plan().dependencies[dependency].address();
     RoundEnd::not_tested(format!(
         "error responses of {address} were not tested, because {why}"
     ))

@@ -8,30 +8,39 @@ use chronik_client::json_record::InputRecord;
 use chronik_protocol::records::Record;
 use chronik_supervisor::traffic::{
     BatchResult, CommittedOffset, FetchedRange, Incident, IncidentKind, Partition, SentBatch,
-    digest,
+    Success, digest,
 };
-use chronik_supervisor::{ClientEffect, Fault, FaultApi, HealScope};
+use chronik_supervisor::{ClientEffect, Fault, FaultApi, HealScope, InjectedError, KafkaError};
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::cluster::{ClusterState, GROUP, ModelCluster, leader_of};
+use super::cluster::{ClusterState, GROUP, GROUP_COORDINATOR, ModelCluster, leader_of};
 use super::group::MemberState;
 use crate::outcome::BatchState;
 
 const LATENCY: Duration = Duration::from_millis(1);
+
+const AFTER_JOIN: [FaultApi; 4] = [
+    FaultApi::SyncGroup,
+    FaultApi::OffsetFetch,
+    FaultApi::ListOffsets,
+    FaultApi::OffsetForLeaderEpoch,
+];
 
 /// The next offset of each assigned partition.
 pub(super) type Positions = BTreeMap<Partition, i64>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The broker has not executed the request.
-    Refused(FaultApi),
+    /// The request got an injected error with this code.
+    Refused(FaultApi, i16),
+    /// The coordinator has refused a commit, because the group has removed the member.
+    RefusedCommit,
     LostResponse(FaultApi),
     StoreUnreachable,
     StoreError,
-    /// The partition has no leader, or the group has removed the member.
+    /// The partition has no leader, or the group has removed the member at another request.
     Other,
 }
 
@@ -102,19 +111,22 @@ impl ModelClient {
             other => *other == ClientEffect::HoldRequests(api),
         })
         .await;
-        let fails = |effect: &ClientEffect| matches!(effect, ClientEffect::Fail(filter, _) if filter.api == api);
-        if hit(&mut self.cluster.lock(), partition, fails) {
-            return Err(Failure::Refused(api));
+        let error = injected_error(&mut self.cluster.lock(), api, partition);
+        if let Some(error) = error.filter(|error| !error.is_executed) {
+            return Err(refuse(&mut self.cluster.lock(), api, error.code));
         }
         let response = execute(&mut self.cluster.lock())?;
+        if let Some(error) = error {
+            return Err(refuse(&mut self.cluster.lock(), api, error.code));
+        }
         *self.unanswered.lock().unwrap() = Some(Unanswered::Executed(api));
-        self.cluster.lock().activity.steps.insert(api);
+        note_success(&mut self.cluster.lock(), api);
         self.wait_while_hit(partition, |effect| {
             *effect == ClientEffect::HoldResponses(api)
         })
         .await;
         let loses = |effect: &ClientEffect| matches!(effect, ClientEffect::LoseResponse(filter) if filter.api == api);
-        if hit(&mut self.cluster.lock(), partition, loses) {
+        if hit(&mut self.cluster.lock(), partition, loses).is_some() {
             return Err(Failure::LostResponse(api));
         }
         Ok(response)
@@ -126,8 +138,16 @@ impl ModelClient {
         holds: impl Fn(&ClientEffect) -> bool,
     ) {
         self.cluster
-            .until(|state| (!hit(state, partition, &holds)).then_some(()))
+            .until(|state| hit(state, partition, &holds).is_none().then_some(()))
             .await;
+    }
+
+    /// Sends requests that have no effect in the model.
+    pub(super) async fn call_each(&self, apis: &[FaultApi]) -> Result<(), Failure> {
+        for api in apis {
+            self.call(*api, None, |_| Ok(())).await?;
+        }
+        Ok(())
     }
 
     /// Returns the assigned partitions. Updates `member`, which is `None` before the first join.
@@ -135,6 +155,8 @@ impl ModelClient {
         self.cluster.lock().traffic.clients[0]
             .groups
             .insert(GROUP.into());
+        self.call_each(&[FaultApi::Metadata, FaultApi::FindCoordinator])
+            .await?;
         let join = |state: &mut ClusterState| Ok(*member.insert(state.group.join(*member)));
         let id = self.call(FaultApi::JoinGroup, None, join).await?;
         let assigned = self.cluster.until(|state| match state.group.state_of(id) {
@@ -143,14 +165,23 @@ impl ModelClient {
         });
         let assigned = assigned.await?;
         note(&mut self.cluster.lock(), IncidentKind::Rebalance);
+        self.call_each(&AFTER_JOIN).await?;
         Ok(assigned)
     }
 
-    pub(super) async fn heartbeat(&self, member: u64) -> MemberState {
+    /// The model sends the heartbeats of both group protocols. They take no time.
+    pub(super) async fn heartbeat(&self, member: u64) -> Result<MemberState, Failure> {
         self.run_if_not_frozen().await;
         let mut state = self.cluster.lock();
         state.traffic.clients[0].last_active = Some(state.now());
-        state.group.state_of(member)
+        for api in [FaultApi::Heartbeat, FaultApi::ConsumerGroupHeartbeat] {
+            if let Some(error) = injected_error(&mut state, api, None) {
+                return Err(refuse(&mut state, api, error.code));
+            }
+            note_success(&mut state, api);
+        }
+        check_member(&mut state, member, FaultApi::Heartbeat)?;
+        Ok(state.group.state_of(member))
     }
 
     /// Returns all records from `positions` on, also aborted ones. A partition without a leader has none.
@@ -158,7 +189,7 @@ impl ModelClient {
         let fetch = |state: &mut ClusterState| {
             let mut fetched = Vec::new();
             for (partition, offset) in positions {
-                if has_leader(state, partition) {
+                if state.leader(partition).is_some() {
                     fetched.extend(self.read(state, partition, *offset));
                 }
             }
@@ -206,7 +237,7 @@ impl ModelClient {
     ) -> Result<(), Failure> {
         let sent = self.cluster.lock().now();
         let append = |state: &mut ClusterState| {
-            if !has_leader(state, to) {
+            if state.leader(to).is_none() {
                 return Err(Failure::Other);
             }
             let base = state.logs[to].summary.end;
@@ -263,15 +294,50 @@ pub(super) struct Fetched {
 }
 
 /// Fails as a coordinator does if the group has removed the member.
-pub(super) fn check_member(state: &mut ClusterState, member: u64) -> Result<(), Failure> {
-    if state.group.state_of(member) == MemberState::Removed {
-        note(
-            state,
-            IncidentKind::Error(ResponseError::UnknownMemberId.code()),
-        );
-        return Err(Failure::Other);
+pub(super) fn check_member(
+    state: &mut ClusterState,
+    member: u64,
+    api: FaultApi,
+) -> Result<(), Failure> {
+    if state.group.state_of(member) != MemberState::Removed {
+        return Ok(());
     }
-    Ok(())
+    refuse(state, api, ResponseError::UnknownMemberId.code());
+    Err(match api {
+        FaultApi::OffsetCommit | FaultApi::TxnOffsetCommit => Failure::RefusedCommit,
+        _ => Failure::Other,
+    })
+}
+
+fn refuse(state: &mut ClusterState, api: FaultApi, code: i16) -> Failure {
+    *state.activity.errors.entry(api).or_default() += 1;
+    note(state, IncidentKind::Error(api, code));
+    Failure::Refused(api, code)
+}
+
+/// The requests of the model have each feature that an error needs.
+fn note_success(state: &mut ClusterState, api: FaultApi) {
+    let success = Success {
+        at: state.now(),
+        node: GROUP_COORDINATOR,
+    };
+    state.traffic.clients[0].last_success.insert(api, success);
+    if state.activity.steps.insert(api) {
+        let features = KafkaError::all_of(api).filter_map(|error| Some((api, error.only?)));
+        state.activity.features.extend(features);
+    }
+}
+
+fn injected_error(
+    state: &mut ClusterState,
+    api: FaultApi,
+    partition: Option<&Partition>,
+) -> Option<InjectedError> {
+    let fails = |effect: &ClientEffect| matches!(effect, ClientEffect::Fail(filter, _) if filter.api == api);
+    match hit(state, partition, fails)? {
+        ClientEffect::Fail(_, error) => Some(error),
+        _ => None,
+    }
 }
 
 /// `api` is the request that has brought the offsets.
@@ -300,18 +366,12 @@ fn note(state: &mut ClusterState, kind: IncidentKind) {
     });
 }
 
-fn has_leader(state: &ClusterState, partition: &Partition) -> bool {
-    let is_kill =
-        |fault: &Fault| matches!(fault, Fault::Process(node, _) if *node == leader_of(partition));
-    !state.faults.iter().any(|(_, fault)| is_kill(fault))
-}
-
-/// Whether a fault with a selected effect hits a request now. A fault for a single request ends with that.
+/// The selected effect that hits a request now, if any. The model ends a fault with a count after its first request.
 fn hit(
     state: &mut ClusterState,
     partition: Option<&Partition>,
     is_selected: impl Fn(&ClientEffect) -> bool,
-) -> bool {
+) -> Option<ClientEffect> {
     let is_at_node = |nodes: &Vec<_>| partition.is_some_and(|to| nodes.contains(&leader_of(to)));
     let found = state.faults.iter().find_map(|(id, fault)| match fault {
         Fault::Client(fault)
@@ -321,18 +381,13 @@ fn hit(
         }
         _ => None,
     });
-    let Some((id, fault)) = found else {
-        return false;
-    };
-    let is_single = matches!(
-        fault.effect,
-        ClientEffect::Fail(..) | ClientEffect::LoseResponse(_)
-    );
+    let (id, fault) = found?;
+    let effect = fault.effect.clone();
     state.activity.last_hit = Some(id);
     state.begin_fault(id, Fault::Client(fault));
-    if is_single {
+    if effect.filter().is_some_and(|filter| filter.count.is_some()) {
         state.activity.used_faults.push(id);
         state.end_faults(HealScope::One(id));
     }
-    true
+    Some(effect)
 }

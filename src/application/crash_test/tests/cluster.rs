@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use chronik_client::admin::CoordinatorOf;
 use chronik_client::json_record::InputRecord;
 use chronik_model::NodeId;
 use chronik_model::rule::{Column, Rule, Side};
@@ -13,7 +14,7 @@ use chronik_registry::client::{Decoder, Encoder, SubjectSchema};
 use chronik_registry::schema::{Bundle, Format, SchemaSource};
 use chronik_supervisor::traffic::{Activity, Client, FaultPeriod, Partition, Traffic};
 use chronik_supervisor::wait::Unmet;
-use chronik_supervisor::{Fault, FaultId, HealScope};
+use chronik_supervisor::{Fault, FaultId, HealScope, ProcessFault};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
@@ -24,12 +25,15 @@ use crate::crash_test::environment::{
     ClusterProperties, Environment, ExtraMember, TransactionSize,
 };
 use crate::crash_test::feed::{FedRecord, TopicFormat};
+use crate::fault::KAFKA_OUTAGE;
 use crate::outcome::{BatchState, PartitionLog, Topics};
 
 type Result<T = ()> = std::result::Result<T, CrashTestError>;
 
 pub(super) const PARTITIONS: i32 = 3;
 pub(super) const GROUP: &str = "billing";
+pub(super) const GROUP_COORDINATOR: NodeId = NodeId(1);
+pub(super) const TRANSACTION_COORDINATOR: NodeId = NodeId(2);
 /// How often a model looks at a condition that it waits for.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
@@ -154,6 +158,28 @@ impl ClusterState {
 
     pub(super) fn now(&self) -> Duration {
         self.started.elapsed()
+    }
+
+    /// When a node that is down was killed.
+    pub(super) fn killed_at(&self, node: NodeId) -> Option<Duration> {
+        let mut open = self
+            .traffic
+            .faults
+            .iter()
+            .filter(|period| period.ended.is_none());
+        open.find(|period| period.fault == Fault::Process(node, ProcessFault::Kill))
+            .map(|period| period.began)
+    }
+
+    /// The next node takes over when a killed one has been down for as long as in Apache Kafka.
+    pub(super) fn leader(&self, partition: &Partition) -> Option<NodeId> {
+        let usual = leader_of(partition);
+        match self.killed_at(usual) {
+            Some(killed) => {
+                (self.now() >= killed + KAFKA_OUTAGE).then_some(NodeId(usual.0 % 3 + 1))
+            }
+            None => Some(usual),
+        }
     }
 
     /// Returns the offset of the record.
@@ -353,12 +379,16 @@ impl Environment for ModelCluster {
 
     async fn leaders(&self) -> Result<BTreeMap<Partition, NodeId>> {
         let state = self.lock();
-        let with_leader = |partition: &Partition| (partition.clone(), leader_of(partition));
-        Ok(state.logs.keys().map(with_leader).collect())
+        let with_leader =
+            |partition: &Partition| Some((partition.clone(), state.leader(partition)?));
+        Ok(state.logs.keys().filter_map(with_leader).collect())
     }
 
-    async fn coordinator(&self, _: &str) -> Result<Option<NodeId>> {
-        Ok(None)
+    async fn coordinator(&self, key_type: CoordinatorOf, _: &str) -> Result<Option<NodeId>> {
+        Ok(Some(match key_type {
+            CoordinatorOf::Group => GROUP_COORDINATOR,
+            CoordinatorOf::TransactionalId => TRANSACTION_COORDINATOR,
+        }))
     }
 
     async fn members(&self, _: &str) -> Result<BTreeMap<String, Vec<String>>> {

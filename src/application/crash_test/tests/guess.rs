@@ -2,7 +2,7 @@
 
 use chronik_report::Conclusion;
 
-use super::service::Mistake;
+use super::mistake::Mistake;
 use super::{AT_LEAST_ONCE, Subject, results, run_test};
 use crate::crash_test::{CrashTestError, FeedPlan};
 use crate::report::ApplicationReport;

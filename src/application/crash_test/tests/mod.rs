@@ -8,6 +8,7 @@ mod cluster;
 mod group;
 mod guess;
 mod launcher;
+mod mistake;
 mod rounds;
 mod service;
 mod store;
@@ -18,11 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use self::cluster::{ModelCluster, PARTITIONS};
-use self::service::{Mistake, ModelService, Output};
+use self::mistake::Mistake;
+use self::service::{ModelService, Output};
 use self::store::ModelStore;
 use super::harness::Testbed;
 use super::{
-    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, RoundChoice, STEP_TIMEOUT,
+    CrashTest, CrashTestError, CrashTestPlan, Dependency, FeedPlan, MIN_OUTAGE, RoundChoice,
+    STEP_TIMEOUT,
 };
 use crate::VerdictOptions;
 use crate::report::ApplicationReport;
@@ -93,6 +96,8 @@ impl Subject {
             dependencies: Vec::from_iter(database),
             reset: None,
             timeout: STEP_TIMEOUT,
+            outage: MIN_OUTAGE,
+            instances: 1,
             has_guessed_rules: false,
         }
     }

@@ -1,18 +1,30 @@
 //! Each round passes a correct service, and fails one that differs from it in one mistake.
 
+use std::time::Duration;
+
+use chronik_client::ErrorCode;
 use chronik_report::Conclusion;
-use chronik_supervisor::FaultApi;
+use chronik_supervisor::{FaultApi, KafkaError};
+use clap::ValueEnum;
 
 use super::client::{Failure, Unanswered};
-use super::service::{Mistake, Output};
-use super::{AT_LEAST_ONCE, BALANCE, EXACTLY_ONCE, SINK, Subject, results};
+use super::cluster::{GROUP_COORDINATOR, TRANSACTION_COORDINATOR};
+use super::mistake::Mistake;
+use super::service::Output;
+use super::{AT_LEAST_ONCE, BALANCE, EXACTLY_ONCE, SINK, Subject, results, run_test};
 use crate::crash_test::Round;
 use crate::fault::STEPS;
 
 /// A correct service that has this step.
 fn with_step(step: FaultApi) -> Subject {
     match step {
-        FaultApi::TxnOffsetCommit | FaultApi::EndTxn => EXACTLY_ONCE,
+        // One error of OffsetFetch needs the offsets of an open transaction.
+        FaultApi::OffsetFetch
+        | FaultApi::InitProducerId
+        | FaultApi::AddPartitionsToTxn
+        | FaultApi::AddOffsetsToTxn
+        | FaultApi::TxnOffsetCommit
+        | FaultApi::EndTxn => EXACTLY_ONCE,
         _ => AT_LEAST_ONCE,
     }
 }
@@ -37,6 +49,20 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("write-error", SINK.with(BreaksAfter(Failure::StoreError))),
         ("lost-write-response", SINK.with(InsertsAgain)),
         ("dependency-outage", SINK.with(IgnoresFailedWrites)),
+        ("dependency-outage", SINK.with(GivesUpAfter(10))),
+        ("write-error", SINK.with(GivesUpAfter(10))),
+        ("produce-outage", AT_LEAST_ONCE.with(GivesUpAfter(10))),
+        ("batch-too-large", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
+        ("burst", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
+        ("refused-commit", SINK.with(RepeatsRefusedCommit)),
+        (
+            "coordinator-kill",
+            AT_LEAST_ONCE.with(WaitsForNode(GROUP_COORDINATOR)),
+        ),
+        (
+            "txn-coordinator-kill",
+            EXACTLY_ONCE.with(WaitsForNode(TRANSACTION_COORDINATOR)),
+        ),
         ("kill-before-produce", AT_LEAST_ONCE.with(CommitsOnFetch)),
         ("retry-produce", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("kill-before-offset-commit", SINK.with(InsertsAgain)),
@@ -80,12 +106,21 @@ fn mistakes_at_steps() -> Vec<(String, Subject)> {
             format!("lost-{step}-response"),
             Mistake::BreaksAfter(Failure::LostResponse(step)),
         );
-        add(
-            format!("retry-{step}"),
-            Mistake::BreaksAfter(Failure::Refused(step)),
-        );
     }
     cases
+}
+
+/// For each request, the service that breaks only at the last error of the table.
+fn mistakes_at_errors() -> Vec<(String, Subject)> {
+    let with_mistake = |step: &FaultApi| {
+        let code = KafkaError::all_of(*step).last().unwrap().injected.code;
+        let mistake = Mistake::BreaksAfter(Failure::Refused(*step, code));
+        (format!("retry-{step}"), with_step(*step).with(mistake))
+    };
+    FaultApi::value_variants()
+        .iter()
+        .map(with_mistake)
+        .collect()
 }
 
 async fn assert_only_the_mistake_fails(cases: Vec<(String, Subject)>) {
@@ -116,9 +151,42 @@ async fn the_fault_of_a_step_hits_exactly_that_step() {
     assert_only_the_mistake_fails(mistakes_at_steps()).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_sweep_names_the_one_error_that_breaks_a_service() {
+    for (sweep, faulty) in mistakes_at_errors() {
+        let Some(Mistake::BreaksAfter(Failure::Refused(_, code))) = faulty.mistake else {
+            unreachable!();
+        };
+        let report = faulty.test(&[&sweep]).await;
+        assert_eq!(results(&report), ["pass", "fail"], "{sweep}");
+        let narrowed = report.recording.crash_test.unwrap().rounds[1]
+            .narrowest()
+            .to_string();
+        assert_eq!(narrowed, format!("{sweep}:{}", ErrorCode(code).name()));
+        assert_eq!(
+            results(&faulty.test(&[&narrowed]).await),
+            ["pass", "fail"],
+            "{narrowed}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_longer_outage_finds_a_service_that_gives_up_later() {
+    let subject = SINK.with(Mistake::GivesUpAfter(30));
+    assert_eq!(
+        results(&subject.test(&["write-error"]).await),
+        ["pass", "pass"]
+    );
+    let mut plan = subject.plan(&["write-error"]);
+    plan.outage = Duration::from_secs(40);
+    let report = run_test(subject.service(), plan).await.unwrap();
+    assert_eq!(results(&report), ["pass", "fail"]);
+}
+
 #[test]
 fn each_round_has_a_faulty_service() {
-    let cases = [common_mistakes(), mistakes_at_steps()].concat();
+    let cases = [common_mistakes(), mistakes_at_steps(), mistakes_at_errors()].concat();
     for round in Round::all().into_iter().filter(|round| round.has_fault()) {
         assert!(
             cases.iter().any(|(name, _)| *name == round.to_string()),

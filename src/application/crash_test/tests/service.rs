@@ -19,6 +19,7 @@ use super::client::{
 };
 use super::cluster::{ClusterState, ModelCluster, POLL, partition};
 use super::group::MemberState;
+use super::mistake::Mistake;
 use super::store::{ModelStore, StoreConnection};
 use crate::outcome::BatchState;
 
@@ -41,43 +42,6 @@ pub(super) enum Output {
     StoreOrDeadLetter(Failure),
     /// Like `Store`. Each new row raises the balance.
     Balance,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mistake {
-    WritesNothing,
-    /// The service skips the ids from the first number to the second.
-    SkipsIds(u64, u64),
-    CommitsOnFetch,
-    IgnoresFailedWrites,
-    /// The store has no unique key.
-    InsertsAgain,
-    /// It marks a record as seen, and writes it with a second request.
-    MarksAsSeenFirst,
-    /// Like `MarksAsSeenFirst`. Its first two instances send one more message before that, so the positions shift.
-    MarksAsSeenAfterCheck,
-    SelectsThenInserts,
-    DropsBatchOnSigterm,
-    /// Like `DropsBatchOnSigterm`, but its last poll flushes the batch if it returns nothing.
-    DropsBatchUnlessIdle,
-    IgnoresSigterm,
-    DropsBatchOnRevoke,
-    ReadsAbortedRecords,
-    StartsAtLatestOffset,
-    ExitsAtBadRecord,
-    /// It raises the balance even for a row that exists.
-    AddsAgain,
-    CommitsBeforeDeadLetter,
-    /// After a failure the process lives on, and no longer polls.
-    StopsPolling,
-    ReadsFirstPartition,
-    EmptiesStoreAtStart,
-    /// It discards all records once it has stood still for longer than [`LEASE`], as if a lock had expired.
-    BreaksAfterPause,
-    /// It discards all records once a request has failed in this way. This stands for any mistake in a path for errors.
-    BreaksAfter(Failure),
-    /// It discards all records once a kill has hit at this point. This stands for any mistake in its recovery.
-    BreaksIfKilledAt(Unanswered),
 }
 
 /// The program, and all that its instances share.
@@ -176,7 +140,9 @@ impl ServiceInstance {
                 self.service.disk.is_broken.store(true, Ordering::Relaxed);
             }
             if let Err(failure) = polled {
-                if self.has(Mistake::StopsPolling) {
+                let hangs =
+                    self.has(Mistake::RepeatsRefusedCommit) && failure == Failure::RefusedCommit;
+                if self.has(Mistake::StopsPolling) || hangs {
                     return sigterm.cancelled().await;
                 }
                 self.recover_from(failure).await;
@@ -196,7 +162,13 @@ impl ServiceInstance {
             self.abort_transaction();
         }
         if let Some(member) = self.member {
-            self.client.cluster.lock().group.leave(member);
+            let leave = |state: &mut ClusterState| {
+                state.group.leave(member);
+                Ok(())
+            };
+            if let Err(failure) = self.client.call(FaultApi::LeaveGroup, None, leave).await {
+                self.recover_from(failure).await;
+            }
         }
     }
 
@@ -204,7 +176,12 @@ impl ServiceInstance {
         let (Some(member), Some(positions)) = (self.member, &self.positions) else {
             return self.join().await;
         };
-        match self.client.heartbeat(member).await {
+        if let Some(Mistake::WaitsForNode(node)) = self.service.mistake
+            && self.client.cluster.lock().killed_at(node).is_some()
+        {
+            return Ok(());
+        }
+        match self.client.heartbeat(member).await? {
             MemberState::Stable => {}
             MemberState::MustRejoin => return self.revoke().await,
             MemberState::Removed => return Err(Failure::Other),
@@ -229,6 +206,9 @@ impl ServiceInstance {
     }
 
     async fn join(&mut self) -> Result<(), Failure> {
+        if self.service.output == Output::Transactions {
+            self.client.call_each(&[FaultApi::InitProducerId]).await?;
+        }
         let mut assigned = self.client.join(&mut self.member).await?;
         assigned
             .retain(|partition| partition.index == 0 || !self.has(Mistake::ReadsFirstPartition));
@@ -286,19 +266,30 @@ impl ServiceInstance {
     async fn flush(&mut self) -> Result<(), Failure> {
         let mut batch = std::mem::take(&mut self.batch);
         batch.retain(|fetched| id_of(&fetched.record).is_some_and(|id| self.accepts(&id)));
-        let written = match self.service.output {
-            Output::Topic | Output::Transactions => self.produce(&batch).await,
-            Output::Store | Output::Balance => self.write_to_store(&batch).await,
-            Output::StoreOrDeadLetter(cause) => match self.write_to_store(&batch).await {
-                Err(failure) if failure == cause => self.write_dead_letters(&batch).await,
-                written => written,
-            },
-        };
-        if !self.has(Mistake::IgnoresFailedWrites) {
+        let mut written = self.write(&batch).await;
+        if let Some(Mistake::GivesUpAfter(attempts)) = self.service.mistake {
+            for _ in 1..attempts {
+                if written.is_err() {
+                    sleep(Duration::from_secs(1)).await;
+                    written = self.write(&batch).await;
+                }
+            }
+        } else if !self.has(Mistake::IgnoresFailedWrites) {
             written?;
         }
         self.flushed = Instant::now();
         self.commit().await
+    }
+
+    async fn write(&mut self, batch: &[Fetched]) -> Result<(), Failure> {
+        match self.service.output {
+            Output::Topic | Output::Transactions => self.produce(batch).await,
+            Output::Store | Output::Balance => self.write_to_store(batch).await,
+            Output::StoreOrDeadLetter(cause) => match self.write_to_store(batch).await {
+                Err(failure) if failure == cause => self.write_dead_letters(batch).await,
+                written => written,
+            },
+        }
     }
 
     async fn write_dead_letters(&self, batch: &[Fetched]) -> Result<(), Failure> {
@@ -324,6 +315,9 @@ impl ServiceInstance {
         if self.service.output != Output::Transactions {
             return self.client.produce(to, records, None).await;
         }
+        self.client
+            .call_each(&[FaultApi::AddPartitionsToTxn])
+            .await?;
         let add_to_transaction = |offset| {
             let mut transactions = self.service.disk.transactions.lock().unwrap();
             transactions
@@ -395,7 +389,7 @@ impl ServiceInstance {
             return self.commit_transaction(member, positions).await;
         }
         let commit = |state: &mut ClusterState| {
-            check_member(state, member)?;
+            check_member(state, member, FaultApi::OffsetCommit)?;
             store_offsets(state, positions, FaultApi::OffsetCommit);
             Ok(())
         };
@@ -404,12 +398,15 @@ impl ServiceInstance {
 
     /// A real coordinator keeps other members waiting for pending offsets. The model checks the member again instead.
     async fn commit_transaction(&self, member: u64, positions: &Positions) -> Result<(), Failure> {
-        let add_offsets = |state: &mut ClusterState| check_member(state, member);
+        self.client.call_each(&[FaultApi::AddOffsetsToTxn]).await?;
+        let add_offsets =
+            |state: &mut ClusterState| check_member(state, member, FaultApi::TxnOffsetCommit);
         self.client
             .call(FaultApi::TxnOffsetCommit, None, add_offsets)
             .await?;
         let commit = |state: &mut ClusterState| {
-            check_member(state, member)?;
+            check_member(state, member, FaultApi::EndTxn)?;
+            state.activity.transactional_id = Some(self.number.to_string());
             store_offsets(state, positions, FaultApi::TxnOffsetCommit);
             self.end_transaction(state, BatchState::Committed);
             Ok(())

@@ -3,7 +3,8 @@
 use chronik_report::Conclusion;
 
 use super::client::Failure;
-use super::service::{Mistake, Output};
+use super::mistake::Mistake;
+use super::service::Output;
 use super::{AT_LEAST_ONCE, BALANCE, SINK, Subject, results, run_test};
 use crate::crash_test::{SHORT_FIRST_ID, may_reject_long_ids};
 use crate::finding::FindingKind;

@@ -147,7 +147,7 @@ fn refusals(traffic: &Traffic) -> impl Iterator<Item = String> {
         .incidents
         .iter()
         .filter_map(|incident| match incident.kind {
-            IncidentKind::Error(code) => Some(code),
+            IncidentKind::Error(_, code) => Some(code),
             IncidentKind::NoResponse | IncidentKind::Rebalance => None,
         });
     let errors = codes

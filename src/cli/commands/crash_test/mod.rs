@@ -91,6 +91,12 @@ pub(crate) struct Args {
     /// How long to wait at most for the service to start, to commit, or to take another step [default: 75s]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
+    /// How long a write keeps failing at least, if the service neither exits nor writes a dead letter [default: 15s]
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    outage: Option<Duration>,
+    /// How many instances of the service run in production. With more than one, a service without a consumer group must pass the round second-instance
+    #[arg(long, value_name = "NUMBER")]
+    instances: Option<NonZeroU32>,
     #[command(flatten)]
     verdict: VerdictArgs,
     #[command(flatten)]
@@ -208,6 +214,8 @@ impl Args {
         }
         self.reset = self.reset.take().or_else(|| project.reset.clone());
         self.timeout = self.timeout.or(project.timeout);
+        self.outage = self.outage.or(project.outage);
+        self.instances = self.instances.or(project.instances);
         self.first_id = self.first_id.or(project.first_id);
         if self.first_id.is_some_and(|id| id.get() > MAX_FIRST_ID) {
             return Err(Failure::usage(format!(

@@ -1,11 +1,14 @@
 //! Starts a cluster, and runs the test on it.
 
+use std::num::NonZeroU32;
+
 use chronik_application::CommandSpec;
 use chronik_application::crash_test::{
-    ContainerService, CrashTest, CrashTestPlan, Dependency, FeedPlan, HostView, Round, RoundChoice,
-    SHORT_FIRST_ID, STEP_TIMEOUT, Service, blame_long_ids, may_reject_long_ids,
+    ContainerService, CrashTest, CrashTestPlan, Dependency, FeedPlan, HostView, MIN_OUTAGE, Round,
+    RoundChoice, SHORT_FIRST_ID, STEP_TIMEOUT, Service, blame_long_ids, may_reject_long_ids,
 };
 use chronik_application::report::ApplicationReport;
+use chronik_application::round::RoundResult;
 use chronik_model::rule::{Rule, Side};
 use chronik_model::{ClusterSpec, without_passwords};
 use chronik_project::Project;
@@ -159,8 +162,8 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
         result.repeat = command_line(
             result
                 .worst()
-                .filter(|worst| worst.status.ends_the_test())
-                .map(|worst| worst.round),
+                .filter(|worst| worst.status.blames_the_fault())
+                .map(RoundResult::narrowest),
         );
         result.output = log.tail().unwrap_or_default();
     }
@@ -226,6 +229,8 @@ async fn plan(test_run: &TestRun, container: Option<HostView>) -> Result<CrashTe
         dependencies,
         reset: args.reset.clone(),
         timeout,
+        outage: args.outage.unwrap_or(MIN_OUTAGE),
+        instances: args.instances.map_or(1, NonZeroU32::get),
         has_guessed_rules: false,
     })
 }

@@ -6,7 +6,7 @@ mod requests;
 use std::time::Duration;
 
 use chronik_model::parse_duration;
-use chronik_supervisor::{ClientEffect, Fault, LinkFault, RequestFilter, Selector};
+use chronik_supervisor::{ClientEffect, Fault, InjectedError, LinkFault, RequestFilter, Selector};
 use link::{LinkArgs, LinkChange, select_nodes};
 use requests::RequestArgs;
 
@@ -187,7 +187,10 @@ impl NetCommand {
             Self::Fail {
                 requests, error, ..
             } => requests
-                .fault(|filter| ClientEffect::Fail(filter, *error))
+                .fault(|filter| {
+                    let error = InjectedError::of(filter.api, *error);
+                    ClientEffect::Fail(filter, error)
+                })
                 .map(Fault::Client),
         }
     }

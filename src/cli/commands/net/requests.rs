@@ -43,6 +43,7 @@ impl RequestArgs {
             effect: effect(RequestFilter {
                 api: self.api,
                 topic: self.topic.clone(),
+                only: None,
                 count: self.count,
             }),
         })

@@ -264,6 +264,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         .map(|result| {
             json!({
                 "round": result.round.to_string(),
+                "fault": result.fault.map(|fault| fault.to_string()),
                 "result": result.status.name(),
                 "reason": result.status.reason(),
                 "took_ms": millis(result.took),

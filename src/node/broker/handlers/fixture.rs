@@ -116,6 +116,7 @@ pub(super) fn spec(settings: Settings) -> NodeSpec {
         node: NodeId(1),
         parent_pid: None,
         advertised_port: None,
+        client_ports: Vec::new(),
         all_ports: Vec::new(),
         ports: NodePorts {
             kafka: 9092,

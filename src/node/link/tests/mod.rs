@@ -75,6 +75,7 @@ impl Plan {
             node,
             parent_pid: None,
             advertised_port: None,
+            client_ports: Vec::new(),
             all_ports: Vec::new(),
             ports: NodePorts {
                 kafka: 1,

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_model::{NodeId, show_duration};
-use kafka_protocol::messages::{ApiKey, RequestKind};
 use serde::{Deserialize, Serialize};
+
+use super::error_table::{InjectedError, KafkaError};
+use super::request::{FaultApi, RequestFeature};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientFault {
@@ -32,8 +34,8 @@ pub enum ClientEffect {
     /// The connection is reset in place of a request. The node gets the request after its retry, and after the
     /// client's next write (KAFKA-17754).
     DeliverLate(RequestFilter),
-    /// A request has no effect, and gets this error code.
-    Fail(RequestFilter, i16),
+    /// A request gets this error. If the error says that a member, a session or a producer is gone, the relay removes it.
+    Fail(RequestFilter, InjectedError),
     /// Requests, and those behind them, wait until the fault ends. They are dropped if their client disconnects.
     HoldRequests(FaultApi),
     /// The node executes requests, and their successful responses wait until the fault ends.
@@ -46,30 +48,10 @@ pub enum ClientEffect {
 pub struct RequestFilter {
     pub api: FaultApi,
     pub topic: Option<String>,
+    /// Only requests with this feature match.
+    pub only: Option<RequestFeature>,
     /// The fault ends after this many requests.
     pub count: Option<u32>,
-}
-
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum,
-)]
-#[serde(rename_all = "kebab-case")]
-pub enum FaultApi {
-    Produce,
-    Fetch,
-    Metadata,
-    #[value(alias = "FindCoordinator")]
-    FindCoordinator,
-    #[value(alias = "JoinGroup")]
-    JoinGroup,
-    #[value(alias = "OffsetCommit")]
-    OffsetCommit,
-    #[value(alias = "InitProducerId")]
-    InitProducerId,
-    #[value(alias = "TxnOffsetCommit")]
-    TxnOffsetCommit,
-    #[value(alias = "EndTxn")]
-    EndTxn,
 }
 
 impl ClientFault {
@@ -77,9 +59,9 @@ impl ClientFault {
     /// for that topic are affected.
     pub fn lose_produce_responses(topic: Option<String>, count: u32) -> Self {
         let filter = RequestFilter {
-            api: FaultApi::Produce,
             topic,
             count: Some(count),
+            ..RequestFilter::all(FaultApi::Produce)
         };
         Self::for_all(ClientEffect::LoseResponse(filter))
     }
@@ -87,9 +69,8 @@ impl ClientFault {
     /// Delivers the next `count` EndTxn requests of any client late, or all of them.
     pub fn deliver_end_txn_late(count: Option<u32>) -> Self {
         Self::for_all(ClientEffect::DeliverLate(RequestFilter {
-            api: FaultApi::EndTxn,
-            topic: None,
             count,
+            ..RequestFilter::all(FaultApi::EndTxn)
         }))
     }
 
@@ -103,43 +84,30 @@ impl ClientFault {
     }
 }
 
-impl FaultApi {
-    /// Maps a request to its fault target; `None` if no fault applies to it. With KIP-848, a member joins
-    /// by a heartbeat with epoch 0.
-    pub fn of(key: ApiKey, request: &RequestKind) -> Option<Self> {
-        if let RequestKind::ConsumerGroupHeartbeat(heartbeat) = request {
-            return (heartbeat.member_epoch == 0).then_some(Self::JoinGroup);
-        }
-        <Self as clap::ValueEnum>::value_variants()
-            .iter()
-            .copied()
-            .find(|api| api.key() == key)
-    }
-
-    pub fn key(self) -> ApiKey {
-        match self {
-            Self::Produce => ApiKey::Produce,
-            Self::Fetch => ApiKey::Fetch,
-            Self::Metadata => ApiKey::Metadata,
-            Self::FindCoordinator => ApiKey::FindCoordinator,
-            Self::JoinGroup => ApiKey::JoinGroup,
-            Self::OffsetCommit => ApiKey::OffsetCommit,
-            Self::InitProducerId => ApiKey::InitProducerId,
-            Self::TxnOffsetCommit => ApiKey::TxnOffsetCommit,
-            Self::EndTxn => ApiKey::EndTxn,
-        }
-    }
-
-    /// Whether requests of this API name topics, so that a fault can be limited to one topic.
-    pub fn has_topics(self) -> bool {
-        matches!(
-            self,
-            Self::Produce | Self::Fetch | Self::Metadata | Self::OffsetCommit
-        )
+impl KafkaError {
+    /// The effect that gives this error to `count` requests, or to all. For requests without topics, `topic` is ignored.
+    pub fn effect(self, topic: Option<&str>, count: Option<u32>) -> ClientEffect {
+        let filter = RequestFilter {
+            api: self.api,
+            topic: topic.filter(|_| self.api.has_topics()).map(String::from),
+            only: self.only,
+            count,
+        };
+        ClientEffect::Fail(filter, self.injected)
     }
 }
 
 impl RequestFilter {
+    /// Matches each request of one kind.
+    pub fn all(api: FaultApi) -> Self {
+        Self {
+            api,
+            topic: None,
+            only: None,
+            count: None,
+        }
+    }
+
     /// Whether the filter matches requests for `topic`. A filter without a topic matches all topics.
     pub fn selects(&self, topic: &str) -> bool {
         self.topic.as_ref().is_none_or(|only| only == topic)
@@ -155,12 +123,6 @@ impl ClientEffect {
             }
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for FaultApi {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
     }
 }
 
@@ -191,8 +153,8 @@ impl fmt::Display for ClientFault {
             ClientEffect::HoldWrites(topic) => write!(f, "hold produce requests for {topic}"),
             ClientEffect::LoseResponse(filter) => write!(f, "lose-response {}", filter.api),
             ClientEffect::DeliverLate(filter) => write!(f, "deliver-late {}", filter.api),
-            ClientEffect::Fail(filter, code) => {
-                write!(f, "fail {} {}", filter.api, ErrorCode(*code).name())
+            ClientEffect::Fail(filter, error) => {
+                write!(f, "fail {} {}", filter.api, ErrorCode(error.code).name())
             }
         }?;
         let Some(filter) = self.effect.filter() else {

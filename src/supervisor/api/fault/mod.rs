@@ -1,8 +1,10 @@
 //! Every fault that a supervisor can inject, as a value.
 
 mod client;
+mod error_table;
 mod file_class;
 mod link;
+mod request;
 mod service;
 
 use std::collections::BTreeSet;
@@ -10,10 +12,13 @@ use std::fmt;
 use std::time::Duration;
 
 use chronik_model::{NodeId, show_duration};
-pub use client::{ClientEffect, ClientFault, FaultApi, RequestFilter};
+pub use client::{ClientEffect, ClientFault, RequestFilter};
+pub use error_table::{ErrorPlace, InjectedError, KafkaError, Situation};
 pub use file_class::FileClass;
 pub(crate) use link::LinkEffect;
 pub use link::LinkFault;
+pub(crate) use request::has_several_records;
+pub use request::{FaultApi, RequestFeature};
 use serde::{Deserialize, Serialize};
 pub use service::{DependencyFault, ServiceFault};
 

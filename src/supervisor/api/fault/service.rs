@@ -33,6 +33,8 @@ pub enum DependencyFault {
     LoseResponse(u32),
     /// One SQL statement gets a deadlock error, or one HTTP request gets status 503.
     RejectStatement,
+    /// Each statement like one that was rejected gets that error, until [`Self::Up`].
+    RejectRepeatedly,
     RejectAll,
     /// A client that requires TLS then fails to connect once.
     DeclineTls,
@@ -59,6 +61,7 @@ impl fmt::Display for DependencyFault {
             Self::FailMessage(number) => write!(f, "fail message {number} to"),
             Self::LoseResponse(number) => write!(f, "lose response {number} from"),
             Self::RejectStatement => f.write_str("error response from"),
+            Self::RejectRepeatedly => f.write_str("lasting error response from"),
             Self::RejectAll => f.write_str("error for all messages to"),
             Self::DeclineTls => f.write_str("decline TLS to"),
             Self::HoldAll => f.write_str("hold all messages to"),

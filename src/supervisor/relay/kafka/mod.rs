@@ -4,7 +4,9 @@
 //! ```text
 //! client ──▶ relay of node 1 ──▶ Kafka port of node 1
 //!              connection   reads frames, keeps their order, applies the faults
-//!              rewrite      error responses, and the addresses of brokers
+//!              rewrite      the addresses of brokers, and the API versions
+//!              error_response  builds the responses with injected errors
+//!              error_state  removes what an injected error declares gone
 //!              observer     turns messages into the events of `traffic`
 //!              bootstrap    passes a connection to the cluster's port on to a running node
 //!              gateway      passes the connections from a compose network on to the relays
@@ -15,11 +17,15 @@ mod bootstrap;
 mod connection;
 mod deleted_topics;
 mod denials;
+mod error_response;
+mod error_state;
 mod gateway;
 mod observer;
 pub(crate) mod recorder;
 mod result_codes;
+mod resumptions;
 mod rewrite;
+mod topic_names;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -45,6 +51,7 @@ use tokio::task::JoinSet;
 use self::bootstrap::BootstrapTarget;
 use self::connection::ActiveClientFault;
 use self::gateway::Gateway;
+use self::topic_names::TopicNames;
 use super::runtime::RelayRuntime;
 use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
 
@@ -56,6 +63,7 @@ pub(crate) struct ClientRelays {
     slots: Arc<Semaphore>,
     faults: watch::Sender<Vec<ActiveClientFault>>,
     late_requests: LateRequests,
+    topic_names: TopicNames,
     recorder: SharedRecorder,
     /// The relays of the nodes that have a process.
     open: BTreeMap<NodeId, JoinSet<()>>,
@@ -110,6 +118,7 @@ impl ClientRelays {
             slots: connection_slots(),
             faults: watch::Sender::default(),
             late_requests: LateRequests::default(),
+            topic_names: TopicNames::default(),
             recorder: spec
                 .client_links
                 .as_ref()
@@ -202,6 +211,7 @@ impl ClientRelays {
             token: self.header_token(),
             faults: self.faults.clone(),
             late_requests: self.late_requests.clone(),
+            topic_names: self.topic_names.clone(),
             recorder: self.recorder(),
         }
     }

@@ -9,6 +9,7 @@ use chronik_model::{NodeId, Refusal, defaults};
 
 use super::deleted_topics::TopicCopy;
 use super::denials::DenialTracker;
+use super::resumptions::{GroupOffset, ResumptionTracker};
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
@@ -40,6 +41,7 @@ pub(crate) struct TrafficRecorder {
     pub(super) topic_copies: HashMap<String, TopicCopy>,
     pub(super) copied_bytes: usize,
     pub(super) denials: DenialTracker,
+    pub(super) resumptions: ResumptionTracker,
     bytes: usize,
 }
 
@@ -60,6 +62,7 @@ impl SharedRecorder {
             topic_copies: HashMap::new(),
             copied_bytes: 0,
             denials: DenialTracker::default(),
+            resumptions: ResumptionTracker::default(),
             bytes: 0,
         })))
     }
@@ -107,6 +110,7 @@ impl TrafficRecorder {
         self.topic_copies.clear();
         self.copied_bytes = 0;
         self.denials = DenialTracker::default();
+        self.resumptions = ResumptionTracker::default();
         self.fetched.clear();
         self.committed.clear();
     }
@@ -201,6 +205,7 @@ impl TrafficRecorder {
             }
         }
         if self.bytes < MAX_BYTES {
+            self.resumptions.note_fetched(&fetch);
             let newest = self
                 .activity
                 .newest_readers
@@ -228,6 +233,39 @@ impl TrafficRecorder {
         {
             self.activity.commits += 1;
             self.record(commit.group.len(), |traffic| traffic.commits.push(commit));
+        }
+    }
+
+    /// The offsets that these groups were last seen to commit.
+    pub(super) fn last_commits(&self, groups: &[&str]) -> Vec<GroupOffset> {
+        self.committed
+            .iter()
+            .filter(|((group, _), _)| groups.contains(&&**group))
+            .map(|((group, partition), offset)| GroupOffset {
+                group: Arc::clone(group),
+                partition: partition.clone(),
+                offset: *offset,
+            })
+            .collect()
+    }
+
+    /// Notes that a client has asked for these committed offsets. Does nothing once the recording is full.
+    pub(super) fn note_requested_offsets(&mut self, client: usize, offsets: Vec<GroupOffset>) {
+        if self.bytes < MAX_BYTES {
+            self.resumptions.note_committed(client, offsets);
+        }
+    }
+
+    /// Notes the offset in a fetch request, and records it if the client resumes there.
+    pub(crate) fn record_position(&mut self, client: usize, partition: Partition, position: i64) {
+        let now = self.now();
+        if let Some(resumption) = self
+            .resumptions
+            .note_position(client, partition, position, now)
+        {
+            self.record(resumption.group.len(), |traffic| {
+                traffic.resumptions.push(resumption);
+            });
         }
     }
 
@@ -317,6 +355,11 @@ impl TrafficRecorder {
         self.record(0, |traffic| {
             traffic.incidents.push(Incident { client, at, kind });
         });
+    }
+
+    /// See [`Traffic::offsets_unstable_at`].
+    pub(crate) fn note_unstable_offsets(&mut self) {
+        self.traffic.offsets_unstable_at = Some(self.now());
     }
 
     /// Records the current time as the start of an injected fault. Does nothing if the fault `id` is already recorded.

@@ -51,6 +51,7 @@ impl DependencyRelay {
     ) -> io::Result<()> {
         let reset = lock(&self.state).reset.clone();
         if matches!(lock(&self.state).mode, RelayMode::Down) {
+            lock(&self.state).failures += 1;
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let connection = Mutex::default();
@@ -195,6 +196,10 @@ impl Connection {
         }
         let mut rejects = |statement: &str| match &mut state.mode {
             RelayMode::RejectAll => true,
+            RelayMode::RejectEachLike(target) if target.is_like(statement) => {
+                state.failures += 1;
+                true
+            }
             RelayMode::RejectOne(pending) if self.is_counted && self.rejection_hold.is_none() => {
                 self.rejection_hold = pending.offer(statement);
                 self.rejection_hold.is_some()

@@ -77,6 +77,8 @@ struct RelayState {
     /// The messages that the latest hold has counted.
     counted: Vec<MessageId>,
     message_count: u64,
+    /// The connections and statements that a lasting fault has failed.
+    failures: u64,
     message_times: Vec<Instant>,
 }
 
@@ -87,6 +89,7 @@ enum RelayMode {
     LearnIdle,
     Down,
     RejectAll,
+    RejectEachLike(Statement),
     RejectOne(PendingRejection),
     Count {
         target: HoldTarget,
@@ -113,6 +116,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl DependencyRelay {
     pub(crate) fn message_count(&self) -> u64 {
         lock(&self.state).message_count
+    }
+
+    /// How many connections and statements a lasting fault has failed so far.
+    pub(crate) fn failures(&self) -> u64 {
+        lock(&self.state).failures
     }
 
     pub(crate) fn message_times(&self) -> Vec<Instant> {
@@ -198,6 +206,11 @@ impl DependencyRelay {
     /// Until [`Self::heal`], each request gets an error, if its protocol allows that.
     pub(crate) fn reject_all(&self) {
         lock(&self.state).mode = RelayMode::RejectAll;
+    }
+
+    /// Until [`Self::heal`], each statement that differs from this one only in its values gets an error.
+    pub(crate) fn reject_each_like(&self, statement: Statement) {
+        lock(&self.state).mode = RelayMode::RejectEachLike(statement);
     }
 
     /// Delays all messages until [`Self::heal`].

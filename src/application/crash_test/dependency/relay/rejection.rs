@@ -31,6 +31,17 @@ pub(super) struct PendingRejection {
     reply: Option<oneshot::Sender<HeldRejection>>,
 }
 
+impl Statement {
+    /// Whether a record causes no statement like this one before it.
+    pub(crate) fn is_first_of_its_shape(&self) -> bool {
+        self.occurrence == 1
+    }
+
+    pub(super) fn is_like(&self, text: &str) -> bool {
+        self.shape == without_values(text)
+    }
+}
+
 impl PendingRejection {
     pub(super) fn new(
         is_target: impl FnMut(&Statement) -> bool + Send + 'static,

@@ -23,13 +23,13 @@ const MAX_WAIT_FOR_PAUSE: Duration = Duration::from_secs(3);
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     harness.redeploy().await?;
     learn_idle_messages(harness).await?;
-    let samples = harness.feed.sample_count();
-    for dependency in 0..harness.relays.len() {
+    let samples = harness.feed_state().sample_count();
+    for dependency in 0..harness.relays().len() {
         for sample in 0..samples.min(MAX_SAMPLES) {
             freeze_at_each_message(harness, sample, dependency).await?;
         }
     }
-    if harness.plan.feed.command.is_some() && harness.has_step(FaultApi::Produce) {
+    if harness.plan().feed.command.is_some() && harness.has_step(FaultApi::Produce) {
         // A handler, an outbox and a consumer send their messages in no fixed order.
         return Err(RoundEnd::not_tested(
             "the test may not have paused the consumer at each of its requests to the dependency; test the consumer alone with --feed",
@@ -49,7 +49,7 @@ async fn freeze_at_each_message(
     dependency: usize,
 ) -> Outcome {
     // Before its first message, the service can only have looked into another dependency.
-    let first = if harness.relays.len() > 1 { 1 } else { 2 };
+    let first = if harness.relays().len() > 1 { 1 } else { 2 };
     let mut sweep = MessageSweep::new(dependency, sample, first);
     loop {
         // After a start, a pool opens its connections in the background. Those messages are not the record's.
@@ -97,14 +97,14 @@ async fn freeze_beside_second(harness: &mut Harness<'_>, message: HeldMessage) -
 
 /// Waits until the second instance has handled the record, or waits for a lock. It may collect a batch first.
 async fn wait_until_overtaken(harness: &mut Harness<'_>) -> Outcome {
-    let commits = harness.activity.commits;
-    let profile = &harness.profile;
+    let commits = harness.activity().commits;
+    let profile = harness.profile();
     // The first record of an instance can be as slow as its start.
     let warm_up = profile.start_time.unwrap_or_default().max(2 * MOMENT);
     let within = warm_up + profile.commit_interval + 2 * profile.time_per_record;
     harness
         .wait(Load::Idle, within, |harness| {
-            harness.activity.commits > commits
+            harness.activity().commits > commits
         })
         .await?;
     wait_for_last_message(harness).await
@@ -114,12 +114,12 @@ async fn wait_until_overtaken(harness: &mut Harness<'_>) -> Outcome {
 async fn wait_for_last_message(harness: &mut Harness<'_>) -> Outcome {
     let count = |harness: &Harness<'_>| -> u64 {
         harness
-            .relays
+            .relays()
             .iter()
             .map(DependencyRelay::message_count)
             .sum()
     };
-    let time_per_record = harness.profile.time_per_record;
+    let time_per_record = harness.profile().time_per_record;
     let deadline = Instant::now() + MAX_WAIT_FOR_PAUSE + 2 * time_per_record;
     loop {
         let before = count(harness);

@@ -11,14 +11,13 @@ use chronik_supervisor::{ClientEffect, FaultApi};
 
 use super::shared::heartbeat_interval;
 use super::shared::instances::{
-    no_partition_moved, scale_in, scale_out_and_in, spawn_second, wait_for_second,
+    learn_whether_ids_are_shared, no_partition_moved, scale_in, spawn_second, wait_for_second,
 };
 use super::shared::requests::{feed_until_fetched, hit_request, missed};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::instances::Age;
-use crate::crash_test::profile::SecondInstance;
 use crate::crash_test::wait_limits::MOMENT;
 
 /// A service holds a lock for only a part of its time, so one of these freezes usually comes without it.
@@ -40,27 +39,23 @@ enum Takeover {
 }
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    let is_untried = harness.profile.second_instance == SecondInstance::Untried;
-    if is_untried && !harness.activity.fencing_ids.is_empty() {
-        // Shared ids end both instances, which must not happen during the freeze.
-        scale_out_and_in(harness).await?;
-    }
+    learn_whether_ids_are_shared(harness).await?;
     freeze_at(harness, FreezePoint::DuringWrite).await?;
 
-    let rules = &harness.plan.options.rules;
+    let rules = &harness.plan().options.rules;
     if !rules.iter().any(|rule| rule.exactly_once || rule.in_order) {
         return Ok(());
     }
     harness.catch_up().await?;
-    if harness.instances.count() == 1 {
+    if harness.instances().count() == 1 {
         freeze_at(harness, FreezePoint::AfterFetch).await?;
     }
 
     // Only an instance that works meanwhile shows what the frozen one repeats.
-    if let Some(obstacle) = harness.profile.second_instance.obstacle() {
+    if let Some(obstacle) = harness.profile().second_instance.obstacle() {
         return Err(RoundEnd::not_tested(obstacle));
     }
-    if !harness.relays.is_empty() {
+    if !harness.relays().is_empty() {
         between_messages::run(harness).await?;
     }
     Ok(())
@@ -121,19 +116,19 @@ async fn reach(harness: &mut Harness<'_>, point: FreezePoint) -> Outcome<Duratio
 /// Returns when the service has fetched the record. More records could fill its batch, and start a write.
 async fn feed_one_record(harness: &mut Harness<'_>) -> Outcome {
     harness.tick(Load::Idle).await?;
-    let before = harness.activity.fetched;
+    let before = harness.activity().fetched;
     harness.feed(Input::Records(1))?;
-    let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before;
+    let has_fetched = |harness: &Harness<'_>| harness.activity().fetched > before;
     if !harness.wait_for("a fetch", Load::Idle, has_fetched).await? {
         return Err(missed(FaultApi::Fetch));
     }
     Ok(())
 }
 
-/// Without a second instance, the frozen one has lost its partitions all the same.
+/// Without a second instance, the first one has lost its partitions all the same.
 async fn take_over(harness: &mut Harness<'_>) -> Outcome<Takeover> {
     let cannot_run_twice =
-        |harness: &Harness<'_>| harness.profile.second_instance.obstacle().is_some();
+        |harness: &Harness<'_>| harness.profile().second_instance.obstacle().is_some();
     if cannot_run_twice(harness) {
         return Ok(Takeover::Done);
     }
@@ -141,7 +136,7 @@ async fn take_over(harness: &mut Harness<'_>) -> Outcome<Takeover> {
     Ok(
         if wait_for_second(harness).await? || cannot_run_twice(harness) {
             Takeover::Done
-        } else if harness.instances.has_newest_exited {
+        } else if harness.instances().has_newest_exited {
             Takeover::Exited
         } else {
             Takeover::TooSlow

@@ -15,11 +15,11 @@ use crate::crash_test::wait_limits::{AUTO_COMMIT, MOMENT};
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn join_timeout(harness: &Harness<'_>) -> Duration {
-    JOIN_TIMEOUT + 3 * harness.profile.start_time.unwrap_or_default()
+    JOIN_TIMEOUT + 3 * harness.profile().start_time.unwrap_or_default()
 }
 
 pub(crate) fn has_started_or_exited(harness: &Harness<'_>) -> bool {
-    harness.has_started() || harness.instances.has_newest_exited
+    harness.has_started() || harness.instances().has_newest_exited
 }
 
 pub(crate) fn no_partition_moved() -> RoundEnd {
@@ -41,16 +41,26 @@ pub(crate) async fn scale_out_and_in(harness: &mut Harness<'_>) -> Outcome<bool>
     spawn_second(harness).await?;
     let has_moved = wait_for_second(harness).await?;
     harness.pass_time(Load::Steady, MOMENT).await?;
-    if harness.instances.has_newest_exited {
-        harness.profile.second_instance = SecondInstance::Exits;
+    if harness.instances().has_newest_exited {
+        harness.profile_mut().second_instance = SecondInstance::Exits;
     }
     scale_in(harness, Age::Newer).await?;
     Ok(has_moved)
 }
 
+/// Runs a second instance once, if the service has ids that two instances could share. Shared ids end both instances,
+/// which must not happen in the middle of another fault.
+pub(crate) async fn learn_whether_ids_are_shared(harness: &mut Harness<'_>) -> Outcome {
+    let is_untried = harness.profile().second_instance == SecondInstance::Untried;
+    if is_untried && !harness.activity().fencing_ids.is_empty() {
+        scale_out_and_in(harness).await?;
+    }
+    Ok(())
+}
+
 /// Stops one instance if two run, so that the other one gets all partitions while it has records in hand.
 pub(crate) async fn scale_in(harness: &mut Harness<'_>, stopped: Age) -> Outcome {
-    if harness.instances.count() < 2 {
+    if harness.instances().count() < 2 {
         return Ok(());
     }
     harness.stop_one_of_two(stopped).await?;
@@ -61,14 +71,14 @@ pub(crate) async fn scale_in(harness: &mut Harness<'_>, stopped: Age) -> Outcome
 
 /// Returns whether the instance that has just been spawned has got a partition.
 pub(crate) async fn wait_for_second(harness: &mut Harness<'_>) -> Outcome<bool> {
-    if harness.profile.second_instance == SecondInstance::Untried {
-        harness.profile.second_instance = observe_second(harness).await?;
+    if harness.profile().second_instance == SecondInstance::Untried {
+        harness.profile_mut().second_instance = observe_second(harness).await?;
     }
-    if harness.profile.second_instance == SecondInstance::SharesIds {
+    if harness.profile().second_instance == SecondInstance::SharesIds {
         // The two fence each other.
         harness.kill_and_restart().await?;
     }
-    if harness.profile.second_instance != SecondInstance::Runs {
+    if harness.profile().second_instance != SecondInstance::Runs {
         return Ok(false);
     }
     harness
@@ -83,7 +93,7 @@ pub(crate) async fn wait_for_second(harness: &mut Harness<'_>) -> Outcome<bool> 
 
 /// Finds out whether the instance that has just been spawned runs beside the first one.
 async fn observe_second(harness: &mut Harness<'_>) -> Outcome<SecondInstance> {
-    let exits = harness.instances.exits;
+    let exits = harness.instances().exits;
     let within = join_timeout(harness);
     if !harness
         .wait(Load::Steady, within, has_started_or_exited)
@@ -93,10 +103,11 @@ async fn observe_second(harness: &mut Harness<'_>) -> Outcome<SecondInstance> {
         return Ok(SecondInstance::DoesNotJoin);
     }
     // A service may create its producer only for its first output.
-    let within = 2 * harness.profile.commit_interval + AUTO_COMMIT;
-    let is_known = |harness: &Harness<'_>| has_own_ids(harness) || harness.instances.exits > exits;
+    let within = 2 * harness.profile().commit_interval + AUTO_COMMIT;
+    let is_known =
+        |harness: &Harness<'_>| has_own_ids(harness) || harness.instances().exits > exits;
     harness.wait(Load::Steady, within, is_known).await?;
-    Ok(if harness.instances.has_newest_exited {
+    Ok(if harness.instances().has_newest_exited {
         SecondInstance::Exits
     } else if has_own_ids(harness) {
         SecondInstance::Runs
@@ -107,9 +118,9 @@ async fn observe_second(harness: &mut Harness<'_>) -> Outcome<SecondInstance> {
 
 /// Whether the newest instance has brought a new id of each kind that the service uses.
 fn has_own_ids(harness: &Harness<'_>) -> bool {
-    let now = &harness.activity.fencing_ids;
+    let now = &harness.activity().fencing_ids;
     harness
-        .before_start
+        .before_start()
         .fencing_ids
         .iter()
         .all(|(step, before)| now.get(step).is_some_and(|ids| ids.len() > before.len()))

@@ -62,7 +62,7 @@ impl MessageSweep {
                 self.held.push(message.id);
                 return Ok(Some(message));
             }
-            let all = harness.relays[self.position.dependency].counted_messages();
+            let all = harness.relays()[self.position.dependency].counted_messages();
             self.length = Some(all.len() as u32);
             self.skipped = (1..)
                 .zip(all)
@@ -88,7 +88,7 @@ impl MessageSweep {
         harness: &mut Harness<'_>,
         target: HoldTarget,
     ) -> Outcome<Option<HeldMessage>> {
-        let relay = harness.relays[self.position.dependency].clone();
+        let relay = harness.relays()[self.position.dependency].clone();
         let mut held = relay.hold_message(target, HoldScope::AllConnections);
         let fed = Instant::now();
         harness.feed(Input::Sample(self.sample))?;

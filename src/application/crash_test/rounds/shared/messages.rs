@@ -72,7 +72,7 @@ pub(crate) async fn for_each_dependency(
     test: impl AsyncFn(&mut Harness<'_>, usize) -> Outcome,
 ) -> Outcome {
     let mut worst = RoundStatus::Passed;
-    for dependency in 0..harness.relays.len() {
+    for dependency in 0..harness.relays().len() {
         worst = worst.or_worse(status_so_far(test(harness, dependency).await)?);
     }
     end_with(worst)
@@ -84,14 +84,14 @@ async fn hit_messages_to(
     dependency: usize,
     inject: &impl AsyncFn(&mut Harness<'_>, HeldMessage, MessagePosition) -> Outcome<bool>,
 ) -> Outcome {
-    let samples = harness.feed.sample_count();
+    let samples = harness.feed_state().sample_count();
     let mut is_complete = samples <= MAX_SAMPLES;
     let mut has_hit = false;
     let mut messages_per_record = 0;
     for sample in 0..samples.min(MAX_SAMPLES) {
         let mut sweep = MessageSweep::new(dependency, sample, 1);
         while let Some(message) = sweep.hold_next(harness).await? {
-            harness.relays.iter().for_each(DependencyRelay::pause);
+            harness.relays().iter().for_each(DependencyRelay::pause);
             has_hit |= inject(harness, message, sweep.position).await?;
             harness.release_all().await?;
             harness.catch_up().await?;
@@ -111,8 +111,8 @@ async fn hit_messages_to(
         has_hit |= inject(harness, message, position).await?;
         harness.release_all().await?;
     }
-    if harness.relays[dependency].may_miss_writes() {
-        let address = harness.plan.dependencies[dependency].address();
+    if harness.relays()[dependency].may_miss_writes() {
+        let address = harness.plan().dependencies[dependency].address();
         return Err(RoundEnd::not_tested(format!(
             "with TLS, the test recognizes keep-alive messages to {address} only by their length, so no fault has hit a write of the same length; test without TLS"
         )));
@@ -135,7 +135,7 @@ pub(crate) fn sweep_was_cut(targets: &str) -> RoundEnd {
 
 /// How long a service may collect records before it writes them as one batch.
 pub(crate) fn batch_timeout(harness: &Harness<'_>) -> Duration {
-    (3 * harness.profile.commit_interval).max(harness.plan.options.settle)
+    (3 * harness.profile().commit_interval).max(harness.plan().options.settle)
 }
 
 /// Watches the service without any input, once for each test, so that its pings are not counted as messages.
@@ -143,7 +143,7 @@ pub(crate) fn batch_timeout(harness: &Harness<'_>) -> Duration {
 /// If encrypted pings to PostgreSQL could hide writes, the service gets another start without TLS.
 pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
     watch_idle_service(harness).await?;
-    for (dependency, relay) in harness.relays.clone().iter().enumerate() {
+    for (dependency, relay) in harness.relays().to_vec().iter().enumerate() {
         if relay.may_miss_writes()
             && relay.protocol() == Protocol::PostgresWithTls
             && !relay.requires_tls()
@@ -156,7 +156,7 @@ pub(crate) async fn learn_idle_messages(harness: &mut Harness<'_>) -> Outcome {
 
 /// Most clients ask for TLS, and go on without it. One that requires TLS fails to connect, so it gets another start.
 pub(crate) async fn try_without_tls(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
-    let relay = harness.relays[dependency].clone();
+    let relay = harness.relays()[dependency].clone();
     harness.stop().await?;
     relay.decline_tls();
     record_fault(harness, dependency, DependencyFault::DeclineTls).await?;
@@ -178,7 +178,7 @@ pub(crate) async fn try_without_tls(harness: &mut Harness<'_>, dependency: usize
 
 async fn watch_idle_service(harness: &mut Harness<'_>) -> Outcome {
     if harness
-        .relays
+        .relays()
         .iter()
         .all(DependencyRelay::knows_idle_messages)
     {
@@ -186,7 +186,7 @@ async fn watch_idle_service(harness: &mut Harness<'_>) -> Outcome {
     }
     harness.wait_for_rules().await?;
     harness.pass_time(Load::Idle, MOMENT).await?;
-    for relay in &harness.relays {
+    for relay in harness.relays() {
         relay.learn_idle_messages();
     }
     harness.pass_time(Load::Idle, IDLE_WATCH).await?;
@@ -199,7 +199,7 @@ async fn hold_message_of_batch(
     position: MessagePosition,
     messages_per_record: u32,
 ) -> Outcome<Option<HeldMessage>> {
-    let relay = &harness.relays[position.dependency];
+    let relay = &harness.relays()[position.dependency];
     let mut held = relay.hold_message(
         HoldTarget::Number(position.number),
         HoldScope::OneConnection,
@@ -233,11 +233,11 @@ pub(crate) async fn deliver(
         .ok()?
         .ok()?;
     let after = list_untested_stores(harness, position).await;
-    harness.checker.untested_stores.retain(|store| {
+    harness.note_tested_stores(|store| {
         before
             .get(store)
             .zip(after.get(store))
-            .is_none_or(|(before, after)| before == after)
+            .is_some_and(|(before, after)| before != after)
     });
     Some(response)
 }
@@ -251,9 +251,9 @@ async fn list_untested_stores(
     if position.load != Load::Idle {
         return listings;
     }
-    let limit = harness.plan.options.settle.max(RESPONSE_TIMEOUT);
-    for store in &harness.checker.untested_stores {
-        if let Ok(Ok(mut ids)) = timeout(limit, harness.environment.list(store)).await {
+    let limit = harness.plan().options.settle.max(RESPONSE_TIMEOUT);
+    for store in &harness.checker().untested_stores {
+        if let Ok(Ok(mut ids)) = timeout(limit, harness.environment().list(store)).await {
             ids.sort_unstable();
             listings.insert(store.clone(), ids);
         }
@@ -262,7 +262,7 @@ async fn list_untested_stores(
 }
 
 pub(crate) fn missed_dependency(harness: &Harness<'_>, dependency: usize) -> RoundEnd {
-    let address = harness.plan.dependencies[dependency].address();
+    let address = harness.plan().dependencies[dependency].address();
     RoundEnd::missed(format!(
         "the records caused no request to {address} in time: check --dependency, or raise --timeout"
     ))
@@ -270,7 +270,7 @@ pub(crate) fn missed_dependency(harness: &Harness<'_>, dependency: usize) -> Rou
 
 /// Delays the messages to all dependencies until they are released, so that the service has unfinished work.
 pub(crate) async fn hold_all_messages(harness: &Harness<'_>) -> Outcome {
-    for (dependency, relay) in harness.relays.iter().enumerate() {
+    for (dependency, relay) in harness.relays().iter().enumerate() {
         relay.pause();
         record_fault(harness, dependency, DependencyFault::HoldAll).await?;
     }
@@ -283,6 +283,6 @@ pub(crate) async fn record_fault(
     dependency: usize,
     fault: DependencyFault,
 ) -> Outcome {
-    let port = harness.plan.dependencies[dependency].port;
+    let port = harness.plan().dependencies[dependency].port;
     harness.record(ServiceFault::Dependency(port, fault)).await
 }

@@ -3,6 +3,7 @@
 pub(super) mod instances;
 pub(super) mod message_sweep;
 pub(super) mod messages;
+pub(super) mod outage;
 pub(super) mod requests;
 pub(super) mod triggers;
 
@@ -32,5 +33,5 @@ pub(super) async fn repeat(
 
 /// An instance learns within this time that it has lost its partitions.
 pub(super) fn heartbeat_interval(harness: &Harness<'_>) -> Duration {
-    harness.activity.heartbeat_interval.unwrap_or(HEARTBEAT)
+    harness.activity().heartbeat_interval.unwrap_or(HEARTBEAT)
 }

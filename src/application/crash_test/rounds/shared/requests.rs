@@ -1,8 +1,6 @@
 //! Aims faults at the Kafka requests of the service. A relay holds the request or its response, so no round has to race
 //! for the gap between two steps.
 
-use std::time::Duration;
-
 use chronik_model::NodeId;
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId};
 
@@ -16,8 +14,8 @@ use crate::crash_test::wait_limits::MOMENT;
 /// No relay can hold the writes of a service without an output topic. These records keep a fast one busy until a signal
 /// arrives.
 const SINK_BACKLOG: u64 = 72;
-/// Several times as long as the fault under which a step was first seen.
-const TRIGGER_TIMEOUT: Duration = Duration::from_secs(20);
+/// A step that was first seen under a fault comes again within this many times `--outage`.
+const OUTAGES_PER_TRIGGER: u32 = 5;
 
 pub(crate) fn missed(step: FaultApi) -> RoundEnd {
     RoundEnd::missed(format!(
@@ -60,14 +58,14 @@ pub(crate) async fn feed_until_hit(
 ) -> Outcome<bool> {
     harness.feed(Input::Burst)?;
     wait_for_step(harness, step, load, |harness| {
-        harness.activity.last_hit == Some(fault)
+        harness.activity().last_hit == Some(fault)
     })
     .await
 }
 
 /// Waits until a fault for a single produce request has hit it.
 pub(crate) async fn wait_until_used(harness: &mut Harness<'_>, fault: FaultId) -> Outcome {
-    let is_used = |harness: &Harness<'_>| harness.activity.used_faults.contains(&fault);
+    let is_used = |harness: &Harness<'_>| harness.activity().used_faults.contains(&fault);
     if !wait_for_step(harness, FaultApi::Produce, Load::Steady, is_used).await? {
         return Err(missed(FaultApi::Produce));
     }
@@ -75,21 +73,22 @@ pub(crate) async fn wait_until_used(harness: &mut Harness<'_>, fault: FaultId) -
 }
 
 /// If the service takes the step only under a fault, that fault is injected too. It lasts until all holds are released.
-async fn wait_for_step(
+pub(crate) async fn wait_for_step(
     harness: &mut Harness<'_>,
     step: FaultApi,
     load: Load,
     is_hit: impl Fn(&Harness<'_>) -> bool,
 ) -> Outcome<bool> {
-    if let Some(trigger) = harness.profile.triggers.get(&step).copied() {
+    if let Some(trigger) = harness.profile().triggers.get(&step).copied() {
         provoke(harness, trigger).await?;
-        let within = TRIGGER_TIMEOUT + 2 * harness.profile.commit_interval;
+        let within =
+            OUTAGES_PER_TRIGGER * harness.plan().outage + 2 * harness.profile().commit_interval;
         if harness.wait(load, within, &is_hit).await? {
             return Ok(true);
         }
         // The step is only rare, and happened to come first during a fault.
-        harness.profile.triggers.remove(&step);
-        harness.relays.iter().for_each(DependencyRelay::heal);
+        harness.profile_mut().triggers.remove(&step);
+        harness.relays().iter().for_each(DependencyRelay::heal);
     }
     harness
         .wait_for(&format!("a {step} request"), load, is_hit)
@@ -99,13 +98,13 @@ async fn wait_for_step(
 /// Returns when the service has just fetched new records.
 pub(crate) async fn feed_until_fetched(harness: &mut Harness<'_>) -> Outcome {
     harness.pass_time(Load::Steady, MOMENT).await?;
-    let before = harness.activity.fetched;
+    let before = harness.activity().fetched;
     harness.feed(Input::Burst)?;
-    if harness.regular_output().is_none() && harness.profile.time_per_record.is_zero() {
+    if harness.regular_output().is_none() && harness.profile().time_per_record.is_zero() {
         harness.feed(Input::Records(SINK_BACKLOG))?;
     }
     // The first record may be the last one of the steady feed.
-    let has_fetched = |harness: &Harness<'_>| harness.activity.fetched > before + 1;
+    let has_fetched = |harness: &Harness<'_>| harness.activity().fetched > before + 1;
     if !harness
         .wait_for("a fetch", Load::Watched, has_fetched)
         .await?
@@ -131,7 +130,7 @@ pub(crate) async fn used_leaders(
     harness: &Harness<'_>,
     output: Option<&str>,
 ) -> Outcome<Vec<NodeId>> {
-    let checker = &harness.checker;
+    let checker = harness.checker();
     let used: Vec<_> = match output {
         Some(output) => {
             let batches = checker.recording.traffic.batches.iter().rev();
@@ -142,7 +141,7 @@ pub(crate) async fn used_leaders(
         }
         None => checker.input_ends().into_keys().collect(),
     };
-    let leaders = harness.environment.leaders().await?;
+    let leaders = harness.environment().leaders().await?;
     Ok(used
         .iter()
         .filter_map(|partition| leaders.get(partition).copied())

@@ -13,7 +13,7 @@ pub(crate) async fn provoke(harness: &mut Harness<'_>, trigger: Trigger) -> Outc
     if let Trigger::BadInput(kind) = trigger {
         return feed_bad_records(harness, kind).await;
     }
-    for (dependency, relay) in harness.relays.iter().enumerate() {
+    for (dependency, relay) in harness.relays().iter().enumerate() {
         if trigger == Trigger::ErrorResponses {
             relay.reject_all();
             record_fault(harness, dependency, DependencyFault::RejectAll).await?;
@@ -29,20 +29,11 @@ pub(crate) async fn provoke(harness: &mut Harness<'_>, trigger: Trigger) -> Outc
 pub(crate) async fn feed_bad_records(harness: &mut Harness<'_>, kind: BadInput) -> Outcome {
     harness.feed_and_wait(Input::OnePerPartition).await?;
     harness.check().await?;
-    let starts = harness.checker.input_ends();
+    let starts = harness.checker().input_ends();
 
     harness.feed_and_wait(Input::Bad(kind)).await?;
     harness.check().await?;
-    // The bad records need no output.
-    for (partition, end) in harness.checker.input_ends() {
-        if let Some(start) = starts.get(&partition)
-            && harness.plan.feed.topics.contains_key(&*partition.topic)
-        {
-            let bad_inputs = &mut harness.checker.topics.bad_inputs;
-            bad_inputs.entry(partition).or_default().extend(*start..end);
-        }
-    }
-    harness.checker.topics.has_unreadable_input |= kind != BadInput::Repeated;
+    harness.note_bad_inputs_since(&starts, kind);
 
     harness.record(ServiceFault::BadInput).await
 }

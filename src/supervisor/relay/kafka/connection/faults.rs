@@ -1,25 +1,50 @@
 //! Decides which of the active faults hit a connection, its requests and its responses.
 
+use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::PAGE_CLIENT_ID;
-use kafka_protocol::messages::{ApiKey, RequestKind, ResponseKind};
+use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::late_request::{self, LateRequest};
 use super::{ActiveClientFault, ClientConnection};
-use crate::api::{ClientEffect, ClientFault, Fault, FaultApi, FaultId};
+use crate::api::{
+    ClientEffect, ClientFault, Fault, FaultApi, FaultId, RequestFeature, RequestFilter,
+};
 use crate::relay::kafka::denials::is_denied;
+use crate::relay::kafka::error_response::{self, Rejection};
+use crate::relay::kafka::error_state::make_true;
 use crate::relay::kafka::result_codes::result_codes;
-use crate::relay::kafka::rewrite::{self, Rejection};
+
+/// A request as faults see it.
+pub(super) struct RequestStep {
+    pub api: FaultApi,
+    pub version: i16,
+    pub features: Vec<RequestFeature>,
+}
+
+impl RequestStep {
+    fn matches(&self, filter: &RequestFilter) -> bool {
+        filter.api == self.api
+            && filter
+                .only
+                .is_none_or(|feature| self.features.contains(&feature))
+    }
+}
 
 impl ClientConnection {
-    /// The kind of the request, as faults name it. `None` if no fault may be used up by the request.
-    pub(super) fn step_of(&self, api: ApiKey, request: &RequestKind) -> Option<FaultApi> {
-        let step = FaultApi::of(api, request)?;
-        (!self.observer.expects_denial(request) || self.has_fault_without_count(step))
-            .then_some(step)
+    /// `None` if no fault may be used up by the request.
+    pub(super) fn step_of(&self, request: &RequestKind, version: i16) -> Option<RequestStep> {
+        let api = FaultApi::of(request)?;
+        let is_eligible =
+            !self.observer.expects_denial(request) || self.has_fault_without_count(api);
+        is_eligible.then(|| RequestStep {
+            api,
+            version,
+            features: RequestFeature::all_of(request, version),
+        })
     }
 
     /// Such a fault hits every request, so no request can use it up.
@@ -33,7 +58,7 @@ impl ClientConnection {
 
     pub(super) fn keep_for_later(
         &self,
-        step: Option<FaultApi>,
+        step: Option<&RequestStep>,
         request: &RequestKind,
         frame: &Bytes,
     ) -> Option<LateRequest> {
@@ -47,29 +72,37 @@ impl ClientConnection {
         .map(|(_, late)| late)
     }
 
-    /// Returns the error response if a fault keeps the request, or a part of it, from the node.
-    pub(super) fn reject(
+    /// Returns the error response if a fault keeps the request, or a part of it, from the node. Fails if the cluster cannot
+    /// be brought into the state that the error reports.
+    pub(super) async fn reject(
         &self,
-        step: Option<FaultApi>,
+        step: Option<&RequestStep>,
         request: &RequestKind,
-    ) -> Option<Rejection> {
-        let (fault, rejection) = self.use_fault(step, |effect| match effect {
-            ClientEffect::Fail(filter, code) => rewrite::reject(request, filter, *code),
+    ) -> io::Result<Option<Rejection>> {
+        let hit = self.use_fault(step, |effect| match effect {
+            ClientEffect::Fail(filter, error) => error_response::reject(request, filter, *error)
+                .map(|rejection| (error.code, rejection)),
             _ => None,
-        })?;
+        });
+        let Some((fault, (code, rejection))) = hit else {
+            return Ok(None);
+        };
         self.observer.note_rejection(fault, request, &rejection);
-        Some(rejection)
+        make_true(request, code, self.route.broker())
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Some(rejection))
     }
 
     /// Returns whether a fault has put an error code into the response.
     pub(super) fn apply_failure(
         &self,
-        step: Option<FaultApi>,
+        step: Option<&RequestStep>,
         response: &mut ResponseKind,
     ) -> bool {
         let failed = self.use_fault(step, |effect| match effect {
-            ClientEffect::Fail(filter, code) if !is_denied(&result_codes(response)) => {
-                rewrite::fail_response(response, filter, *code).then_some(())
+            ClientEffect::Fail(filter, error) if !is_denied(&result_codes(response)) => {
+                error_response::fail_response(response, step?.version, filter, *error).then_some(())
             }
             _ => None,
         });
@@ -79,7 +112,7 @@ impl ClientConnection {
     /// Returns whether a fault drops the response.
     pub(super) fn apply_lost_response(
         &self,
-        step: Option<FaultApi>,
+        step: Option<&RequestStep>,
         response: &ResponseKind,
     ) -> bool {
         let lost = self.use_fault(step, |effect| match effect {
@@ -95,7 +128,7 @@ impl ClientConnection {
     /// and the value.
     fn use_fault<T>(
         &self,
-        step: Option<FaultApi>,
+        step: Option<&RequestStep>,
         mut apply: impl FnMut(&ClientEffect) -> Option<T>,
     ) -> Option<(FaultId, T)> {
         let mut result = None;
@@ -104,7 +137,10 @@ impl ClientConnection {
                 let Some(filter) = fault.effect.filter() else {
                     return false;
                 };
-                if result.is_none() && Some(filter.api) == step && self.is_hit_by(fault) {
+                if result.is_none()
+                    && step.is_some_and(|step| step.matches(filter))
+                    && self.is_hit_by(fault)
+                {
                     result = apply(&fault.effect).map(|value| (*id, value));
                     if result.is_some() {
                         *used = used.saturating_add(1);
@@ -154,8 +190,8 @@ impl ClientConnection {
     }
 
     /// Waits while a fault holds this request.
-    pub(super) async fn hold(&self, step: Option<FaultApi>, request: &RequestKind) {
-        self.wait_for_end(step.map(ClientEffect::HoldRequests))
+    pub(super) async fn hold(&self, step: Option<&RequestStep>, request: &RequestKind) {
+        self.wait_for_end(step.map(|step| ClientEffect::HoldRequests(step.api)))
             .await;
         if let RequestKind::Produce(produce) = request {
             for topic in &produce.topic_data {

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use super::LENGTH;
 use super::frame_reader::FrameReader;
 use crate::api::{FaultApi, RequestFilter};
+use crate::relay::kafka::error_state::transactional_id;
 use crate::relay::kafka::recorder::SharedRecorder;
 
 /// A request is dropped if its client does not go on within this time.
@@ -58,14 +59,9 @@ pub(super) struct LateDelivery {
 
 /// The transactional id of a request, or else its client id.
 pub(super) fn sender_of(request: &RequestKind, client_id: &str) -> String {
-    let id = match request {
-        RequestKind::EndTxn(request) => Some(&request.transactional_id),
-        RequestKind::TxnOffsetCommit(request) => Some(&request.transactional_id),
-        RequestKind::Produce(request) => request.transactional_id.as_ref(),
-        RequestKind::InitProducerId(request) => request.transactional_id.as_ref(),
-        _ => None,
-    };
-    id.map_or(client_id, |id| id.as_str()).to_owned()
+    transactional_id(request)
+        .map_or(client_id, |id| id.as_str())
+        .to_owned()
 }
 
 /// Whether a request changes a topic that the filter selects, or does not change topics.

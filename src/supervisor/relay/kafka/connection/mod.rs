@@ -27,15 +27,17 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
+use self::faults::RequestStep;
 use self::frame_reader::FrameReader;
 pub(super) use self::late_request::LateRequests;
 use self::late_request::{LateDelivery, LateRequest};
 use super::deleted_topics;
+use super::error_response::{self, Rejection};
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest};
 use super::recorder::SharedRecorder;
 use super::result_codes::result_codes;
-use super::rewrite::{self, Rejection};
-use crate::FaultApi;
+use super::rewrite;
+use super::topic_names::TopicNames;
 use crate::api::{ClientEffect, ClientFault, FaultId};
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
@@ -58,6 +60,7 @@ pub(super) struct ClientRoute {
     pub listener: ClientListener,
     pub faults: watch::Sender<Vec<ActiveClientFault>>,
     pub late_requests: LateRequests,
+    pub topic_names: TopicNames,
     pub recorder: SharedRecorder,
 }
 
@@ -80,7 +83,7 @@ struct ClientConnection {
 /// A decoded request that needs a response.
 struct PendingRequest<'a> {
     api: ApiKey,
-    step: Option<FaultApi>,
+    step: Option<RequestStep>,
     /// See [`late_request::sender_of`].
     sender: String,
     head: RequestHead,
@@ -197,6 +200,18 @@ fn reset() -> io::Error {
 }
 
 impl ClientRoute {
+    /// The node's own address.
+    fn broker(&self) -> &BrokerAddress {
+        &self.brokers[self.node.position()]
+    }
+
+    /// Newer requests name a topic only by its id, and faults and the recording need its name.
+    async fn add_topic_names(&self, request: &mut RequestKind) {
+        self.topic_names
+            .add_to_request(request, self.broker())
+            .await;
+    }
+
     /// Tells the node who the client is.
     async fn introduce(
         &self,
@@ -241,13 +256,17 @@ impl ClientConnection {
                 pending = Some(refusal);
                 bytes.clear();
             } else if let Some((api, frame::Request { head, mut body, .. })) = self.decode(&bytes) {
-                let step = self.step_of(api, &body);
-                if !requests.stays_open_during(self.hold(step, &body)).await {
+                self.route.add_topic_names(&mut body).await;
+                let step = self.step_of(&body, head.api_version);
+                if !requests
+                    .stays_open_during(self.hold(step.as_ref(), &body))
+                    .await
+                {
                     drop(self.observer.record_request(body));
                     break;
                 }
                 let sender = late_request::sender_of(&body, self.observer.client_id());
-                if !is_cut && let Some(late) = self.keep_for_later(step, &body, &bytes) {
+                if !is_cut && let Some(late) = self.keep_for_later(step.as_ref(), &body, &bytes) {
                     drop(self.observer.record_request(body));
                     return Ok(Some(late));
                 }
@@ -256,7 +275,9 @@ impl ClientConnection {
                 }
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
-                let rejection = self.reject(step.filter(|_| !is_cut), &body);
+                let rejection = self
+                    .reject(step.as_ref().filter(|_| !is_cut), &body)
+                    .await?;
                 match &rejection {
                     Some(Rejection::Whole(_)) => bytes.clear(),
                     Some(Rejection::Part(_, rest)) => bytes = self.encode(api, head, rest)?,
@@ -337,10 +358,16 @@ impl ClientConnection {
         let request = frame::decode_request(bytes.slice(LENGTH..))
             .ok()
             .filter(|_| head.api_version <= rewrite::max_version(head.api_key));
-        if request.is_none() && !self.has_unread.swap(true, Ordering::Relaxed) {
-            self.route.note_unread();
+        if request.is_none() {
+            self.note_unread();
         }
         Some((api, request?))
+    }
+
+    fn note_unread(&self) {
+        if !self.has_unread.swap(true, Ordering::Relaxed) {
+            self.route.note_unread();
+        }
     }
 
     async fn forward_responses(
@@ -403,7 +430,7 @@ impl ClientConnection {
         } = pending;
         let decode = || {
             frame::decode_response(api, head.api_version, bytes.slice(LENGTH..))
-                .inspect(|(_, response)| observed.note_denials(response))
+                .inspect(|(_, response)| observed.note_true_response(response))
                 .map_err(io::Error::other)
         };
         let mut changed = rejection.is_some();
@@ -412,27 +439,39 @@ impl ClientConnection {
             Some(Rejection::Whole(response)) => response,
             Some(Rejection::Part(errors, _)) => {
                 let mut response = decode()?.1;
-                rewrite::merge(&mut response, errors);
+                error_response::merge(&mut response, errors);
                 response
             }
         };
-        changed |= self.apply_failure(step, &mut response);
-        let ids = &self.route.brokers[0].profile().broker_ids;
+        let node = self.route.broker();
+        if !self
+            .route
+            .topic_names
+            .add_to_response(&mut response, node)
+            .await
+        {
+            self.note_unread();
+        }
+        changed |= self.apply_failure(step.as_ref(), &mut response);
+        let ids = &node.profile().broker_ids;
         changed |= rewrite::advertise_relays(&mut response, &self.route.listener, ids);
-        if self.apply_lost_response(step, &response) {
+        if self.apply_lost_response(step.as_ref(), &response) {
             return Err(reset());
         }
         observed.record_response(&response, positions);
         let is_success = result_codes(&response)
             .iter()
             .any(|result| result.code == 0);
-        let step = step.filter(|_| is_success);
-        self.route.recorder.lock().activity.steps.extend(step);
-        if let Some(step) = step {
-            self.route.late_requests.note_success(&sender, step).await;
+        if let Some(step) = step.filter(|_| is_success) {
+            self.observer
+                .note_success(step.api, &step.features, self.route.node);
+            self.route
+                .late_requests
+                .note_success(&sender, step.api)
+                .await;
+            self.wait_for_end(Some(ClientEffect::HoldResponses(step.api)))
+                .await;
         }
-        self.wait_for_end(step.map(ClientEffect::HoldResponses))
-            .await;
         if changed {
             return frame::encode_response(&head, &response).map_err(io::Error::other);
         }

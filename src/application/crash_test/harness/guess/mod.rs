@@ -13,12 +13,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use self::places::{Place, choose_rules, place_in_topic};
-use super::error::{CrashTestError, Outcome, RoundEnd};
-use super::feed::numbers::from_clock;
-use super::feed::{Feed, Input, likely_id_field};
-use super::harness::{Harness, Load};
-use super::wait_limits::{MAX_EXITS, MOMENT};
-use super::{CrashTestPlan, PARTITIONS};
+use crate::crash_test::error::{CrashTestError, Outcome, RoundEnd};
+use crate::crash_test::feed::numbers::from_clock;
+use crate::crash_test::feed::{Feed, Input, likely_id_field};
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::{MAX_EXITS, MOMENT};
+use crate::crash_test::{CrashTestPlan, PARTITIONS};
 use crate::late_output::is_internal;
 use crate::outcome::id_of;
 
@@ -285,7 +285,7 @@ async fn find_places(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec
 }
 
 /// The table `[crash-test]` of `chronik.toml` with the feed's topics and the rules.
-pub(super) fn project_lines(plan: &CrashTestPlan) -> Vec<String> {
+pub(crate) fn project_lines(plan: &CrashTestPlan) -> Vec<String> {
     // A JSON string is also a string of TOML.
     let list = |items: Vec<String>| {
         let strings: Vec<_> = items

@@ -1,0 +1,64 @@
+//! The times at which a fault excuses a client that makes no progress.
+//!
+//! That is the whole time of most faults. But a cluster recovers from the loss of one broker, and its clients must do so too.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use chronik_supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
+use chronik_supervisor::{DependencyFault, Fault, ProcessFault, ServiceFault};
+use kafka_protocol::ResponseError;
+
+use crate::fault::KAFKA_OUTAGE;
+
+/// The errors that show a cluster which cannot serve a client yet.
+const UNAVAILABLE: [ResponseError; 5] = [
+    ResponseError::LeaderNotAvailable,
+    ResponseError::NotEnoughReplicas,
+    ResponseError::NotEnoughReplicasAfterAppend,
+    ResponseError::CoordinatorNotAvailable,
+    ResponseError::CoordinatorLoadInProgress,
+];
+
+/// In the order of their beginnings. The wait for the open transaction of another instance counts as one, too.
+pub(super) fn disturbances(traffic: &Traffic) -> impl Iterator<Item = Range<Duration>> {
+    let open_transaction = traffic.offsets_unstable_at.map(|end| Duration::ZERO..end);
+    open_transaction.into_iter().chain(of_faults(traffic))
+}
+
+/// One range for each fault of the recording.
+pub(super) fn of_faults(traffic: &Traffic) -> impl Iterator<Item = Range<Duration>> {
+    traffic.faults.iter().enumerate().map(|(index, period)| {
+        let end = match (&period.fault, period.ended) {
+            (Fault::Application(ServiceFault::Dependency(..)), _) => {
+                restoration(&traffic.faults[index + 1..]).unwrap_or(period.began)
+            }
+            (_, Some(ended)) => ended,
+            // The topics were read for this check, so the cluster serves without the node.
+            (Fault::Process(_, ProcessFault::Kill | ProcessFault::Stop), None) => {
+                recovery(traffic, period)
+            }
+            (_, None) => traffic.now,
+        };
+        period.began..end
+    })
+}
+
+/// When a dependency was restored, if that is the next event of a dependency.
+fn restoration(later: &[FaultPeriod]) -> Option<Duration> {
+    let next = later.iter().find_map(|period| match period.fault {
+        Fault::Application(ServiceFault::Dependency(_, fault)) => Some((fault, period.began)),
+        _ => None,
+    });
+    next.filter(|(fault, _)| *fault == DependencyFault::Up)
+        .map(|(_, at)| at)
+}
+
+/// When the cluster served its clients again after the loss of a node, at the latest.
+fn recovery(traffic: &Traffic, loss: &FaultPeriod) -> Duration {
+    let failover = loss.began + loss.election.unwrap_or_default().max(KAFKA_OUTAGE);
+    let last_refusal = traffic.incidents.iter().rfind(|incident| {
+        matches!(incident.kind, IncidentKind::Error(_, code) if UNAVAILABLE.iter().any(|error| error.code() == code))
+    });
+    last_refusal.map_or(failover, |refusal| refusal.at.max(failover))
+}

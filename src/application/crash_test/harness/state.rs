@@ -1,0 +1,130 @@
+//! What the rounds may read of a harness, and the few things that they may change.
+
+use std::collections::BTreeMap;
+
+use chronik_model::rule::Side;
+use chronik_supervisor::traffic::{Activity, Partition};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Harness, RoundNotes};
+use crate::crash_test::CrashTestPlan;
+use crate::crash_test::checker::Checker;
+use crate::crash_test::dependency::DependencyRelay;
+use crate::crash_test::environment::Environment;
+use crate::crash_test::error::{CrashTestError, Outcome};
+use crate::crash_test::feed::{BadInput, FedRecord, Feed, Input};
+use crate::crash_test::instances::Instances;
+use crate::crash_test::profile::ServiceProfile;
+
+impl Harness<'_> {
+    pub(crate) fn plan(&self) -> &CrashTestPlan {
+        &self.plan
+    }
+
+    pub(crate) fn environment(&self) -> &dyn Environment {
+        &*self.environment
+    }
+
+    /// One for each dependency of the plan.
+    pub(crate) fn relays(&self) -> &[DependencyRelay] {
+        &self.relays
+    }
+
+    pub(crate) fn feed_state(&self) -> &Feed {
+        &self.feed
+    }
+
+    pub(crate) fn instances(&self) -> &Instances {
+        &self.instances
+    }
+
+    pub(crate) fn checker(&self) -> &Checker {
+        &self.checker
+    }
+
+    /// The Kafka requests of the service, as counted at the last tick.
+    pub(crate) fn activity(&self) -> &Activity {
+        &self.activity
+    }
+
+    /// The Kafka requests of the service, as counted when the newest instance started.
+    pub(crate) fn before_start(&self) -> &Activity {
+        &self.before_start
+    }
+
+    /// The time from which the recorded traffic counts.
+    pub(crate) fn cluster_started(&self) -> Instant {
+        self.cluster_started
+    }
+
+    pub(crate) fn first_connected(&self) -> Instant {
+        self.first_connected
+    }
+
+    pub(crate) fn profile(&self) -> &ServiceProfile {
+        &self.profile
+    }
+
+    /// A round adds what it has learned about the service.
+    pub(crate) fn profile_mut(&mut self) -> &mut ServiceProfile {
+        &mut self.profile
+    }
+
+    pub(crate) fn notes_mut(&mut self) -> &mut RoundNotes {
+        &mut self.notes
+    }
+
+    pub(crate) fn watch_waiting_for(&self) -> watch::Receiver<String> {
+        self.waiting_for.subscribe()
+    }
+
+    /// Tells the user what the round waits for, such as `a commit`.
+    pub(crate) fn show_waiting_for(&self, event: &str) {
+        self.waiting_for.send_replace(event.into());
+    }
+
+    /// Takes the next records of the feed, for a round that writes them itself.
+    pub(crate) fn next_records(&mut self, input: Input) -> Outcome<Vec<FedRecord>> {
+        Ok(self.feed.next_records(input)?)
+    }
+
+    /// Lets no rule count the inputs from `starts` to the end of what has been read.
+    pub(crate) fn ignore_inputs_since(&mut self, starts: &BTreeMap<Partition, i64>) {
+        self.checker.ignore_inputs_since(starts);
+    }
+
+    /// Notes that the fed records from `starts` to the end of what has been read are bad, and so need no output.
+    pub(crate) fn note_bad_inputs_since(
+        &mut self,
+        starts: &BTreeMap<Partition, i64>,
+        kind: BadInput,
+    ) {
+        for (partition, end) in self.checker.input_ends() {
+            if let Some(start) = starts.get(&partition)
+                && self.plan.feed.topics.contains_key(&*partition.topic)
+            {
+                let bad_inputs = &mut self.checker.topics.bad_inputs;
+                bad_inputs.entry(partition).or_default().extend(*start..end);
+            }
+        }
+        self.checker.topics.has_unreadable_input |= kind != BadInput::Repeated;
+    }
+
+    /// Notes that a fault has hit a write to each store for which `was_hit` is true.
+    pub(crate) fn note_tested_stores(&mut self, was_hit: impl Fn(&Side) -> bool) {
+        self.checker.untested_stores.retain(|store| !was_hit(store));
+    }
+
+    /// Forgets how the instances of the last round have ended.
+    pub(crate) fn end_round(&mut self) {
+        self.instances.has_exited_before_children = false;
+        self.instances.may_have_killed_children = false;
+    }
+
+    /// Stops the service without recording that as a fault. Fails if a client stays connected.
+    pub(crate) async fn shut_down(&mut self) -> Result<(), CrashTestError> {
+        self.instances.terminate_all().await?;
+        self.confirm_disconnected().await
+    }
+}

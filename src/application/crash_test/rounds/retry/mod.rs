@@ -1,0 +1,121 @@
+//! `retry-STEP`, the sweep: one kind of request gets each error that Kafka can return for it.
+//!
+//! The errors share one instance of the service, unless the request comes only at a start. The service catches up after
+//! each error. So a failure has one cause, and the restart after a later error cannot hide a stall.
+
+mod provocation;
+
+use chronik_supervisor::{FaultApi, FaultId, KafkaError};
+
+use self::provocation::{Provocation, fail_first_of_queue};
+use super::Round;
+use super::shared::ATTEMPTS;
+use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
+use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::MOMENT;
+use crate::fault::ErrorSequence;
+use crate::round::RoundStatus;
+
+/// A retry can be overtaken only if the hold begins between two flushes of the service. No relay can see that moment, and
+/// on a busy machine it is short, so the order gets more attempts than other faults do.
+const ATTEMPTS_FOR_ORDER: usize = 2 * ATTEMPTS;
+
+pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
+    let step = round.expect_step();
+    let chosen = harness.plan().rounds.chosen_errors(round);
+    let outcome = prepare(harness, step).await;
+    harness.go_on_after_defects(outcome).await?;
+    if chosen.is_empty() && !harness.has_step(step) {
+        let why = format!("the service sends no {step} requests");
+        return Err(RoundEnd::Status(RoundStatus::NotApplicable(why)));
+    }
+    let mut worst = RoundStatus::Passed;
+    for single in round.with_each_error() {
+        let errors = single.errors().expect("the round is for one error");
+        if chosen.contains(&single) || (chosen.is_empty() && applies(harness, errors.first())) {
+            let outcome = test_errors(harness, single, &errors).await;
+            worst = worst.or_worse(status_so_far(harness.go_on_after_defects(outcome).await)?);
+        }
+    }
+    if step == FaultApi::Produce && chosen.is_empty() {
+        harness.notes_mut().last_fault = None;
+        worst = worst.or_worse(status_so_far(test_order(harness).await)?);
+    }
+    end_with(worst)
+}
+
+/// Restarts the service without an error, if that shows something that the sweep needs to know: whether the service sends
+/// this request at all, or where it resumes after a successful OffsetFetch.
+async fn prepare(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
+    if step == FaultApi::LeaveGroup && !harness.has_step(step) {
+        return harness.redeploy().await;
+    }
+    if step == FaultApi::OffsetFetch || !harness.has_step(step) {
+        harness.kill_and_restart().await?;
+        harness.catch_up().await?;
+    }
+    Ok(())
+}
+
+fn applies(harness: &Harness<'_>, error: KafkaError) -> bool {
+    harness.activity().could_get(error)
+        && (harness.regular_output().is_some() || !error.is_only_for_producers())
+}
+
+async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSequence) -> Outcome {
+    let step = errors.first().api;
+    let mut has_hit = false;
+    for provocation in Provocation::all_for(step, harness) {
+        if has_hit && !provocation.is_another_situation() {
+            break;
+        }
+        let mut fault = None;
+        let outcome = provocation
+            .inject_and_check(harness, errors, &mut fault)
+            .await;
+        if has_been_used(harness, fault) {
+            has_hit = true;
+            harness.notes_mut().last_fault = Some(single);
+        }
+        outcome?;
+        harness.release_all().await?;
+    }
+    if has_hit {
+        return Ok(());
+    }
+    Err(if Provocation::is_certain_for(step) {
+        RoundEnd::missed(format!(
+            "the service sent no {step} request that could get {errors} in time; if it does so rarely, raise --timeout"
+        ))
+    } else {
+        RoundEnd::not_tested(format!(
+            "the test found no way to make the service send a {step} request that could get {errors}"
+        ))
+    })
+}
+
+fn has_been_used(harness: &Harness<'_>, fault: Option<FaultId>) -> bool {
+    fault.is_some_and(|fault| harness.activity().used_faults.contains(&fault))
+}
+
+/// Tries to make a later request overtake a retry, for each rule with `in order`.
+async fn test_order(harness: &mut Harness<'_>) -> Outcome {
+    let error = KafkaError::all_of(FaultApi::Produce)
+        .find(|error| error.only.is_none())
+        .expect("some error needs no feature");
+    for topic in harness.checker().ordered_outputs() {
+        for _ in 0..ATTEMPTS_FOR_ORDER {
+            // Begin under load. After a pause, a service with a timer flushes its first record alone, and waits for the ack.
+            harness.pass_time(Load::Steady, MOMENT).await?;
+            fail_first_of_queue(harness, &error.into(), Some(&topic), &mut None).await?;
+            harness.release_all().await?;
+            harness.catch_up().await?;
+        }
+    }
+    if harness.checker().may_reorder() {
+        return Err(RoundEnd::not_tested(
+            "the order was not tested, because no request has overtaken a retry; a producer without idempotence can reorder records, so turn idempotence on",
+        ));
+    }
+    Ok(())
+}

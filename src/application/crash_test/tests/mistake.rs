@@ -1,0 +1,48 @@
+//! The ways in which the model of a service can differ from a correct one.
+
+use chronik_model::NodeId;
+
+use super::client::{Failure, Unanswered};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mistake {
+    WritesNothing,
+    /// The service skips the ids from the first number to the second.
+    SkipsIds(u64, u64),
+    CommitsOnFetch,
+    IgnoresFailedWrites,
+    /// The store has no unique key.
+    InsertsAgain,
+    /// It marks a record as seen, and writes it with a second request.
+    MarksAsSeenFirst,
+    /// Like `MarksAsSeenFirst`. Its first two instances send one more message before that, so the positions shift.
+    MarksAsSeenAfterCheck,
+    SelectsThenInserts,
+    DropsBatchOnSigterm,
+    /// Like `DropsBatchOnSigterm`, but its last poll flushes the batch if it returns nothing.
+    DropsBatchUnlessIdle,
+    IgnoresSigterm,
+    DropsBatchOnRevoke,
+    ReadsAbortedRecords,
+    StartsAtLatestOffset,
+    ExitsAtBadRecord,
+    /// It raises the balance even for a row that exists.
+    AddsAgain,
+    CommitsBeforeDeadLetter,
+    /// After a failure the process lives on, and no longer polls.
+    StopsPolling,
+    ReadsFirstPartition,
+    EmptiesStoreAtStart,
+    /// It skips a batch after this many failed attempts to write it, with a second between them.
+    GivesUpAfter(u32),
+    /// It does nothing while this node is down.
+    WaitsForNode(NodeId),
+    /// It repeats a refused commit for ever, and does not poll meanwhile.
+    RepeatsRefusedCommit,
+    /// It discards all records once it has stood still for longer than `LEASE`, as if a lock had expired.
+    BreaksAfterPause,
+    /// It discards all records once a request has failed in this way. This stands for any mistake in a path for errors.
+    BreaksAfter(Failure),
+    /// It discards all records once a kill has hit at this point. This stands for any mistake in its recovery.
+    BreaksIfKilledAt(Unanswered),
+}

@@ -1,0 +1,170 @@
+//! Recognizes the Kafka library of a client, and its release.
+//!
+//! Most libraries name both in their ApiVersions request (KIP-511). The others are recognized by their default client id.
+
+use std::fmt;
+
+use chronik_supervisor::traffic::{Client, Traffic};
+
+/// Before this release, sarama sends the version of the application in place of its own.
+const SARAMA_WITH_OWN_VERSION: Release = Release(1, 47, 0);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Library {
+    Aiokafka,
+    KafkaJs,
+    KafkaPython,
+    KafkaStreams,
+    Librdkafka,
+    Platformatic,
+    Sarama,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Release(pub u32, pub u32, pub u32);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct ClientLibrary {
+    pub library: Library,
+    /// `None` if the client does not reveal it.
+    pub release: Option<Release>,
+}
+
+impl ClientLibrary {
+    /// Some libraries have their release only in the client ids of consumers, so a producer gets that of another client.
+    /// `None` for a library without a known defect.
+    pub(super) fn of(client: &Client, traffic: &Traffic) -> Option<Self> {
+        let own = Self::of_one(client)?;
+        let of_others = || {
+            traffic
+                .clients
+                .iter()
+                .filter_map(Self::of_one)
+                .filter(|other| other.library == own.library)
+                .find_map(|other| other.release)
+        };
+        Some(Self {
+            release: own.release.or_else(of_others),
+            ..own
+        })
+    }
+
+    fn of_one(client: &Client) -> Option<Self> {
+        let software = client
+            .software
+            .as_deref()
+            .and_then(|text| text.split_once(' '));
+        let (library, version) = match software {
+            Some((name, version)) => by_software(name, version, &client.id)?,
+            None => by_client_id(&client.id)?,
+        };
+        let release = Release::parse(version)
+            .filter(|release| library != Library::Sarama || *release >= SARAMA_WITH_OWN_VERSION);
+        Some(Self { library, release })
+    }
+}
+
+fn by_software<'a>(name: &str, version: &'a str, client_id: &str) -> Option<(Library, &'a str)> {
+    // A wrapper of librdkafka sends a version such as `2.16.0-rdkafka-2.16.0`.
+    if let Some((_, inner)) = version.split_once("-rdkafka-") {
+        return Some((Library::Librdkafka, inner));
+    }
+    let library = match name {
+        "librdkafka" => Library::Librdkafka,
+        "kafka-python" => Library::KafkaPython,
+        "platformatic-kafka" => Library::Platformatic,
+        "sarama" => Library::Sarama,
+        "apache-kafka-java" if client_id.contains("-StreamThread-") => Library::KafkaStreams,
+        _ => return None,
+    };
+    Some((library, version))
+}
+
+/// Returns the library, and the rest of the id, which may be its version.
+fn by_client_id(id: &str) -> Option<(Library, &str)> {
+    let defaults = [
+        ("aiokafka-", Library::Aiokafka),
+        ("kafka-python-", Library::KafkaPython),
+        ("kafkajs", Library::KafkaJs),
+        ("sarama", Library::Sarama),
+    ];
+    defaults
+        .into_iter()
+        .find_map(|(prefix, library)| Some((library, id.strip_prefix(prefix)?)))
+}
+
+impl Release {
+    /// Reads a version such as `2.4.0`, `v1.62.0` or `2.4.0-RC1`.
+    fn parse(text: &str) -> Option<Self> {
+        let mut numbers = text
+            .trim_start_matches('v')
+            .split(['.', '-'])
+            .map(str::parse);
+        Some(Self(
+            numbers.next()?.ok()?,
+            numbers.next()?.ok()?,
+            numbers.next()?.ok()?,
+        ))
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}.{}.{}", self.0, self.1, self.2)
+    }
+}
+
+impl fmt::Display for ClientLibrary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.library {
+            Library::Aiokafka => "aiokafka",
+            Library::KafkaJs => "kafkajs",
+            Library::KafkaPython => "kafka-python",
+            Library::KafkaStreams => "Kafka Streams",
+            Library::Librdkafka => "librdkafka",
+            Library::Platformatic => "@platformatic/kafka",
+            Library::Sarama => "sarama",
+        })?;
+        self.release
+            .map_or(Ok(()), |release| write!(f, " {release}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_library_is_recognized_by_its_software_or_its_default_client_id() {
+        let cases = [
+            (
+                "rdkafka",
+                Some("confluent-kafka-python 2.15.0-rdkafka-2.16.0"),
+                Some("librdkafka 2.16.0"),
+            ),
+            ("aiokafka-0.15.0", None, Some("aiokafka 0.15.0")),
+            ("aiokafka-producer-1", None, Some("aiokafka 0.15.0")),
+            ("billing", Some("sarama v1.2.3"), Some("sarama")),
+            (
+                "app-StreamThread-1-producer",
+                Some("apache-kafka-java 3.9.1"),
+                Some("Kafka Streams 3.9.1"),
+            ),
+            ("producer-1", Some("apache-kafka-java 3.9.1"), None),
+            ("billing", None, None),
+        ];
+        let client = |(id, software, _): &(&str, Option<&str>, _)| Client {
+            id: (*id).into(),
+            software: software.map(String::from),
+            ..Client::default()
+        };
+        let traffic = Traffic {
+            clients: cases.iter().map(client).collect(),
+            ..Traffic::default()
+        };
+        for (client, (.., expected)) in traffic.clients.iter().zip(cases) {
+            let found = ClientLibrary::of(client, &traffic).map(|library| library.to_string());
+            assert_eq!(found.as_deref(), expected, "{client:?}");
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds the known defects of Kafka client libraries in a recording.
+//!
+//! A client's release alone proves nothing. Each defect has a signature: a sequence of requests that only this defect
+//! causes. [`table`] lists the defects, and [`signatures`] has the sequences.
+
+mod library;
+mod signatures;
+mod table;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use self::library::{ClientLibrary, Library, Release};
+use self::signatures::{ClientTraffic, Sighting};
+use self::table::DEFECTS;
+use crate::Recording;
+use crate::finding::{Finding, FindingKind, Severity};
+
+/// A row of the table.
+struct KnownDefect {
+    library: Library,
+    /// The first release that is known to have the defect.
+    since: Release,
+    repaired_in: Option<Release>,
+    /// What the library does, as the rest of a sentence that begins with its name.
+    behavior: &'static str,
+    harm: Harm,
+    /// The address of the bug report, if there is one.
+    report: Option<&'static str>,
+    /// What a user can do without an upgrade.
+    workaround: Option<&'static str>,
+    signature: fn(&ClientTraffic<'_>) -> Option<Sighting>,
+}
+
+/// What a defect does to a correct service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Harm {
+    /// The service stops working until it is restarted.
+    Stall,
+    /// The service gets a fatal error, and works again after a restart.
+    Exit,
+    /// The service may exit after each restart, so no test can go on.
+    CrashLoop,
+    /// Records are lost, repeated or made up.
+    WrongRecords,
+}
+
+/// A known defect that a recording shows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FoundDefect {
+    pub client_id: String,
+    /// Names the library, its release and the defect.
+    pub message: String,
+    /// What the traffic shows, the bug report, and the remedies.
+    pub details: Vec<String>,
+    pub harm: Harm,
+    /// False for a defect that a restart cures, and that no release repairs.
+    pub is_error: bool,
+    /// When the defect began to show.
+    pub at: Duration,
+}
+
+/// The defects that the traffic shows, at most once for each client. `findings` are those of the other checks.
+pub(crate) fn find(recording: &Recording, findings: &[Finding]) -> Vec<FoundDefect> {
+    let traffic = &recording.traffic;
+    let mut found = Vec::new();
+    for (index, client) in traffic.clients.iter().enumerate() {
+        let Some(library) = ClientLibrary::of(client, traffic) else {
+            continue;
+        };
+        let own = ClientTraffic {
+            recording,
+            findings,
+            index,
+        };
+        for defect in DEFECTS.iter().filter(|defect| defect.may_affect(library)) {
+            let sighting = (defect.signature)(&own);
+            found.extend(sighting.map(|sighting| defect.describe(&client.id, library, sighting)));
+        }
+    }
+    found
+}
+
+impl KnownDefect {
+    /// For a client that does not reveal its release, the signature alone decides.
+    fn may_affect(&self, client: ClientLibrary) -> bool {
+        let is_affected = |release| {
+            release >= self.since && self.repaired_in.is_none_or(|repaired| release < repaired)
+        };
+        client.library == self.library && client.release.is_none_or(is_affected)
+    }
+
+    fn describe(&self, client_id: &str, library: ClientLibrary, sighting: Sighting) -> FoundDefect {
+        let mut details = vec![sighting.text];
+        details.extend(self.report.map(|url| format!("the bug report: {url}")));
+        details.push(match self.repaired_in {
+            Some(release) => format!("upgrade the library: release {release} repairs this"),
+            None => "we know of no release that repairs this".into(),
+        });
+        details.extend(self.workaround.map(String::from));
+        FoundDefect {
+            client_id: client_id.to_owned(),
+            message: format!("a known defect of {library}: it {}", self.behavior),
+            details,
+            harm: self.harm,
+            is_error: self.harm != Harm::Stall || self.repaired_in.is_some(),
+            at: sighting.at,
+        }
+    }
+}
+
+impl FoundDefect {
+    pub(crate) fn finding(&self) -> Finding {
+        Finding {
+            severity: if self.is_error {
+                Severity::Error
+            } else {
+                Severity::Warning
+            },
+            details: self.details.clone(),
+            marks: vec![self.at],
+            ..Finding::new(FindingKind::LibraryDefect, &self.client_id, &self.message)
+        }
+    }
+}

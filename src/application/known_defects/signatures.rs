@@ -1,0 +1,415 @@
+//! The traffic by which each known defect shows. A signature must not match a mistake of the service.
+
+use std::time::Duration;
+
+use chronik_client::ErrorCode;
+use chronik_supervisor::traffic::{BatchResult, Client, IncidentKind, SentBatch, Traffic};
+use chronik_supervisor::{Fault, FaultApi, ProcessFault, ServiceFault};
+use kafka_protocol::ResponseError;
+
+use crate::Recording;
+use crate::checks::FirstBatchBySequence;
+use crate::fault::KAFKA_OUTAGE;
+use crate::finding::{Finding, FindingKind};
+use crate::outcome::BatchState;
+use crate::report::format::{format_count, format_seconds};
+
+/// Clients repeat a request within a second. One that has not done so after this time has dropped it.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
+/// A client may wait for up to 10 s before it connects again. After this time, it has given up.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// A service that exits this often in a row does not recover.
+const REPEATED_EXITS: usize = 2;
+/// The keys of an abort marker and of a commit marker.
+const MARKER_KEYS: [&str; 2] = ["\0\0\0\0", "\0\0\0\u{1}"];
+
+/// The recording, as far as it concerns one client.
+pub(super) struct ClientTraffic<'a> {
+    pub recording: &'a Recording,
+    pub findings: &'a [Finding],
+    pub index: usize,
+}
+
+pub(super) struct Sighting {
+    pub at: Duration,
+    /// Describes the traffic for the user.
+    pub text: String,
+}
+
+/// A response with an error.
+#[derive(Clone, Copy)]
+struct Refusal {
+    at: Duration,
+    code: i16,
+}
+
+impl Sighting {
+    fn new(at: Duration, event: &str) -> Self {
+        Self {
+            at,
+            text: format!("at {}, {event}", format_seconds(at)),
+        }
+    }
+}
+
+impl<'a> ClientTraffic<'a> {
+    fn traffic(&self) -> &'a Traffic {
+        &self.recording.traffic
+    }
+
+    fn client(&self) -> &'a Client {
+        &self.traffic().clients[self.index]
+    }
+
+    fn batches(&self) -> impl DoubleEndedIterator<Item = &'a SentBatch> {
+        self.traffic()
+            .batches
+            .iter()
+            .filter(|batch| batch.client == self.index)
+    }
+
+    fn refusals(&self, api: FaultApi) -> impl DoubleEndedIterator<Item = Refusal> {
+        let incidents = self.traffic().incidents.iter();
+        incidents.filter_map(move |incident| match incident.kind {
+            IncidentKind::Error(refused, code)
+                if refused == api && incident.client == self.index =>
+            {
+                Some(Refusal {
+                    at: incident.at,
+                    code,
+                })
+            }
+            _ => None,
+        })
+    }
+
+    fn has_succeeded_since(&self, api: FaultApi, time: Duration) -> bool {
+        self.client()
+            .last_success
+            .get(&api)
+            .is_some_and(|success| success.at > time)
+    }
+
+    /// The times at which an instance of the service has ended in one of these ways.
+    fn ends(&self, ways: &'a [ServiceFault]) -> impl Iterator<Item = Duration> {
+        self.traffic()
+            .faults
+            .iter()
+            .filter(|period| matches!(period.fault, Fault::Application(way) if ways.contains(&way)))
+            .map(|period| period.began)
+    }
+
+    /// Whether inputs wait, and the process that ran at `since` still runs, `silence` later.
+    fn is_stalled(&self, since: Duration, silence: Duration) -> bool {
+        const STALLS: [FindingKind; 3] = [
+            FindingKind::Pending,
+            FindingKind::StuckGroup,
+            FindingKind::StoppedConsumer,
+        ];
+        let mut ends = self.ends(&[ServiceFault::Kill, ServiceFault::Stop, ServiceFault::Exit]);
+        self.findings
+            .iter()
+            .any(|finding| STALLS.contains(&finding.kind))
+            && self.traffic().now >= since + silence
+            && ends.all(|end| end < since)
+    }
+
+    /// The time of the kill of the node that has last served this kind of request, if the client has stalled since.
+    fn stall_after_kill(&self, api: FaultApi) -> Option<Duration> {
+        let success = self.client().last_success.get(&api)?;
+        let kill = self.traffic().faults.iter().find(|period| {
+            period.began > success.at
+                && period.fault == Fault::Process(success.node, ProcessFault::Kill)
+        })?;
+        let silence = kill.began.saturating_sub(success.at) + KAFKA_OUTAGE + RECONNECT_TIMEOUT;
+        self.is_stalled(success.at, silence).then_some(kill.began)
+    }
+
+    fn stall_after_coordinator_kill(&self) -> Option<Duration> {
+        self.stall_after_kill(FaultApi::EndTxn)
+            .or_else(|| self.stall_after_kill(FaultApi::TxnOffsetCommit))
+    }
+
+    /// The batches with the sequence number of an earlier batch that had other records.
+    fn reused_sequences(&self) -> impl Iterator<Item = &'a SentBatch> {
+        let first_batches = FirstBatchBySequence::new(self.batches());
+        self.batches()
+            .filter(move |batch| first_batches.is_reuse(batch))
+    }
+}
+
+fn error_of(batch: &SentBatch) -> Option<ResponseError> {
+    match batch.result {
+        BatchResult::Unacked { error, .. } => ResponseError::try_from_code(error?),
+        BatchResult::Acked { .. } => None,
+    }
+}
+
+fn describe_reuse(batch: &SentBatch) -> Sighting {
+    let event = format!(
+        "new records for {} had the sequence number {} of earlier ones",
+        batch.partition, batch.sequence
+    );
+    Sighting::new(batch.sent, &event)
+}
+
+pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let reset = own.traffic().resumptions.iter().find(|resumption| {
+        resumption.client == own.index && resumption.follows_error && resumption.has_jumped()
+    })?;
+    let event = format!(
+        "its OffsetFetch had failed, and it read {} from offset {} instead of the committed offset {}",
+        reset.partition, reset.position, reset.committed
+    );
+    Some(Sighting::new(reset.at, &event))
+}
+
+pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let refusal = own.refusals(FaultApi::OffsetFetch).next_back()?;
+    let is_moved = [
+        ResponseError::NotCoordinator,
+        ResponseError::CoordinatorNotAvailable,
+    ]
+    .iter()
+    .any(|error| error.code() == refusal.code);
+    let is_abandoned = own.has_succeeded_since(FaultApi::FindCoordinator, refusal.at)
+        && !own.has_succeeded_since(FaultApi::OffsetFetch, refusal.at)
+        && own.is_stalled(refusal.at, RETRY_TIMEOUT);
+    let event = format!(
+        "its OffsetFetch got {}; it found the coordinator again, but did not repeat the request",
+        ErrorCode(refusal.code).name()
+    );
+    (is_moved && is_abandoned).then(|| Sighting::new(refusal.at, &event))
+}
+
+pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let kill = own.stall_after_coordinator_kill()?;
+    (!own.has_succeeded_since(FaultApi::FindCoordinator, kill)).then(|| {
+        Sighting::new(
+            kill,
+            "its coordinator was killed, and it has not asked for another one since",
+        )
+    })
+}
+
+pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let kill = own.stall_after_coordinator_kill()?;
+    own.has_succeeded_since(FaultApi::FindCoordinator, kill)
+        .then(|| {
+            Sighting::new(
+                kill,
+                "its coordinator was killed; it found the next one, but sent no request there",
+            )
+        })
+}
+
+pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let kill = own.stall_after_kill(FaultApi::TxnOffsetCommit)?;
+    own.has_succeeded_since(FaultApi::AddOffsetsToTxn, kill).then(|| {
+        Sighting::new(kill, "the coordinator of its group was killed; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit followed")
+    })
+}
+
+pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let synced = own.client().last_success.get(&FaultApi::SyncGroup)?.at;
+    let is_silent = [
+        FaultApi::Heartbeat,
+        FaultApi::OffsetFetch,
+        FaultApi::LeaveGroup,
+    ]
+    .into_iter()
+    .all(|api| {
+        !own.has_succeeded_since(api, synced)
+            && own.refusals(api).all(|refusal| refusal.at < synced)
+    });
+    (is_silent && own.is_stalled(synced, RECONNECT_TIMEOUT)).then(|| {
+        Sighting::new(
+            synced,
+            "it got its assignment, and has sent no heartbeat and no OffsetFetch since",
+        )
+    })
+}
+
+pub(super) fn reuses_sequence(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    own.reused_sequences().next().map(describe_reuse)
+}
+
+pub(super) fn restarts_sequence(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    own.reused_sequences()
+        .find(|batch| batch.sequence == 0)
+        .map(describe_reuse)
+}
+
+pub(super) fn reuses_sequence_after_stale_metadata(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let unknown = ResponseError::UnknownTopicOrPartition.code();
+    let stale = own
+        .refusals(FaultApi::Metadata)
+        .find(|refusal| refusal.code == unknown)?;
+    restarts_sequence(own).filter(|reuse| reuse.at > stale.at)
+}
+
+pub(super) fn exits_instead_of_retry(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let is_repeated = |failed: &SentBatch| {
+        own.batches().any(|later| {
+            later.sent > failed.sent
+                && later.producer == failed.producer
+                && later.partition == failed.partition
+        })
+    };
+    let is_followed_by_exit = |failed: &SentBatch| {
+        let mut exits = own.ends(&[ServiceFault::Exit]);
+        exits.any(|exit| (failed.ended..failed.ended + RETRY_TIMEOUT).contains(&exit))
+    };
+    let has_other_error = |failed: &SentBatch| {
+        own.batches()
+            .filter(|other| other.producer == failed.producer)
+            .filter_map(error_of)
+            .any(|error| !error.is_retriable() && error != ResponseError::OutOfOrderSequenceNumber)
+    };
+    let dropped = own
+        .batches()
+        .filter(|batch| batch.idempotent && batch.records > 1)
+        .filter(|batch| error_of(batch).is_some_and(|error| error.is_retriable()))
+        .rfind(|batch| {
+            is_followed_by_exit(batch) && !is_repeated(batch) && !has_other_error(batch)
+        })?;
+    let event = format!(
+        "a batch of {} for {} got a retriable error, and the service exited without a retry",
+        format_count(dropped.records.into(), "record"),
+        dropped.partition
+    );
+    Some(Sighting::new(dropped.ended, &event))
+}
+
+pub(super) fn commits_before_split_batch(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let commits = &own.traffic().commits;
+    let mut too_large = own.batches().filter(|batch| {
+        error_of(batch) == Some(ResponseError::MessageTooLarge) && !batch.transactional
+    });
+    let has_early_commit = own.findings.iter().any(|finding| {
+        [FindingKind::MissingOutput, FindingKind::EarlyCommit].contains(&finding.kind)
+    });
+    let commit = too_large.find_map(|failed| {
+        let commit = commits.iter().find(|commit| commit.at > failed.ended)?;
+        let is_acked_before = own.batches().any(|later| {
+            later.partition == failed.partition
+                && later.acked_offset().is_some()
+                && (failed.ended..commit.at).contains(&later.ended)
+        });
+        (!is_acked_before).then_some(commit)
+    })?;
+    has_early_commit.then(|| {
+        Sighting::new(commit.at, "it committed offsets, although no part of a batch that had got MESSAGE_TOO_LARGE was acknowledged yet")
+    })
+}
+
+/// The fetches of the client that have reached aborted records, as their times.
+fn fetches_of_aborted_records<'a>(
+    own: &'a ClientTraffic<'_>,
+) -> impl DoubleEndedIterator<Item = Duration> + 'a {
+    let fetches = own
+        .traffic()
+        .fetches
+        .iter()
+        .filter(|fetch| fetch.client == own.index);
+    fetches
+        .filter(|fetch| {
+            let mut batches = own
+                .recording
+                .topics
+                .logs
+                .get(&fetch.partition)
+                .into_iter()
+                .flat_map(|log| &log.batches);
+            // The marker follows the last aborted batch.
+            batches.any(|batch| {
+                batch.state == BatchState::Aborted && fetch.offsets.contains(&batch.end())
+            })
+        })
+        .map(|fetch| fetch.at)
+}
+
+pub(super) fn exits_while_skipping_aborted_records(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    exits_at_abort_marker(own).filter(|_| own.client().reads_committed)
+}
+
+/// A service that is given a marker as a record copies it, or cannot parse it.
+pub(super) fn returns_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    copies_marker(own).or_else(|| exits_at_abort_marker(own))
+}
+
+fn exits_at_abort_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let first = fetches_of_aborted_records(own).next()?;
+    let is_after_marker = |exit: &Duration| {
+        fetches_of_aborted_records(own).any(|fetch| (fetch..fetch + RETRY_TIMEOUT).contains(exit))
+    };
+    let exits = own
+        .ends(&[ServiceFault::Exit])
+        .filter(is_after_marker)
+        .count();
+    let is_waiting = own
+        .findings
+        .iter()
+        .any(|finding| finding.kind == FindingKind::Pending);
+    (exits >= REPEATED_EXITS && is_waiting).then(|| {
+        Sighting::new(
+            first,
+            "it fetched an abort marker, and the service has exited after each such fetch",
+        )
+    })
+}
+
+pub(super) fn returns_aborted_records(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let has_output = own.findings.iter().any(|finding| {
+        [FindingKind::AbortedInput, FindingKind::UnexpectedOutput].contains(&finding.kind)
+    });
+    if !own.client().reads_committed || !has_output {
+        return None;
+    }
+    let fetch = fetches_of_aborted_records(own).next()?;
+    Some(Sighting::new(
+        fetch,
+        "it fetched aborted records with read_committed, and the service wrote outputs for them",
+    ))
+}
+
+fn copies_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let recording = own.recording;
+    let has_copy = recording.topics.logs.iter().any(|(partition, log)| {
+        let mut records = log.batches.iter().flat_map(|batch| &batch.records);
+        records.any(|record| {
+            record
+                .key
+                .as_deref()
+                .is_some_and(|key| MARKER_KEYS.contains(&key))
+                && recording.topics.counts(partition, record.offset)
+        })
+    });
+    if !has_copy {
+        return None;
+    }
+    let fetch = fetches_of_aborted_records(own).next()?;
+    Some(Sighting::new(
+        fetch,
+        "it fetched an abort marker, and the service wrote an output with the key of that marker",
+    ))
+}
+
+pub(super) fn is_fenced_at_each_start(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let fenced: Vec<_> = own
+        .refusals(FaultApi::InitProducerId)
+        .filter(|refusal| refusal.code == ResponseError::ProducerFenced.code())
+        .filter(|refusal| !own.has_succeeded_since(FaultApi::InitProducerId, refusal.at))
+        .collect();
+    let first = fenced.first()?.at;
+    let exits = own
+        .ends(&[ServiceFault::Exit])
+        .filter(|exit| *exit > first)
+        .count();
+    (exits >= REPEATED_EXITS && fenced.len() >= REPEATED_EXITS).then(|| {
+        Sighting::new(
+            first,
+            "the InitProducerId of a new process got PRODUCER_FENCED, and so did each later one",
+        )
+    })
+}

@@ -1,0 +1,167 @@
+//! What a client must do after a fault: resume at its committed offset, and go on without a broker that stays down.
+//! Some known defects of libraries break these rules.
+
+use chronik_supervisor::FaultApi;
+use kafka_protocol::ResponseError;
+
+use super::*;
+
+impl Run {
+    fn with_library(self, software: &str) -> Self {
+        self.with(|run| run.traffic.clients[0].software = Some(software.into()))
+    }
+
+    /// The group has committed offset 1. A position other than that comes from ListOffsets.
+    fn resumed(mut self, position: i64) -> Self {
+        self.traffic.resumptions.push(Resumption {
+            client: 0,
+            group: "billing".into(),
+            partition: partition("in"),
+            committed: 1,
+            position,
+            follows_error: false,
+            is_listed: position != 1,
+            at: self.traffic.now,
+        });
+        self.after(1)
+    }
+
+    fn resumed_after_error(self, position: i64) -> Self {
+        self.resumed(position)
+            .with(|run| run.traffic.resumptions.last_mut().unwrap().follows_error = true)
+    }
+
+    fn refused(mut self, api: FaultApi, error: ResponseError) -> Self {
+        self.traffic.incidents.push(Incident {
+            client: 0,
+            at: self.traffic.now,
+            kind: IncidentKind::Error(api, error.code()),
+        });
+        self.after(1)
+    }
+
+    fn succeeded(mut self, api: FaultApi) -> Self {
+        let success = Success {
+            at: self.traffic.now,
+            node: NodeId(1),
+        };
+        self.traffic.clients[0].last_success.insert(api, success);
+        self.after(1)
+    }
+
+    fn node_stays_down(self) -> Self {
+        self.fault(KILL)
+            .with(|run| run.traffic.faults[0].ended = None)
+    }
+}
+
+fn up_to_date() -> Run {
+    run()
+        .expect("in -> out")
+        .stored("in", "a")
+        .fetched(0, 1)
+        .acked("a")
+        .committed(1)
+}
+
+fn behind() -> Run {
+    up_to_date().stored("in", "b").fetched(1, 2)
+}
+
+#[test]
+fn a_jump_is_an_error_only_after_a_failed_offset_fetch_of_a_group_that_resumes_otherwise() {
+    let conclusion = |run: Run| run.finds(&[WrongStartOffset]).conclusion();
+    assert_eq!(
+        conclusion(up_to_date().resumed(1).resumed_after_error(0)),
+        Conclusion::Fail
+    );
+    // Each of these may be a deliberate seek.
+    assert_eq!(
+        conclusion(up_to_date().resumed_after_error(0)),
+        Conclusion::Pass
+    );
+    assert_eq!(
+        conclusion(up_to_date().resumed(1).resumed(0)),
+        Conclusion::Pass
+    );
+    assert_eq!(
+        conclusion(up_to_date().resumed(0).resumed_after_error(0)),
+        Conclusion::Pass
+    );
+    up_to_date().resumed(1).resumed_after_error(1).finds(&[]);
+}
+
+#[test]
+fn a_consumer_that_keeps_its_offsets_itself_may_resume_anywhere() {
+    up_to_date()
+        .resumed(0)
+        .with(|run| run.traffic.resumptions[0].is_listed = false)
+        .finds(&[]);
+}
+
+#[test]
+fn a_consumer_must_go_on_without_a_node_once_the_cluster_has_recovered() {
+    behind()
+        .node_stays_down()
+        .alive_for(39)
+        .finds(&[StuckGroup]);
+    behind().node_stays_down().alive_for(38).finds(&[Pending]);
+    behind()
+        .node_stays_down()
+        .after(30)
+        .refused(FaultApi::Produce, ResponseError::NotEnoughReplicas)
+        .alive_for(20)
+        .finds(&[Pending]);
+}
+
+#[test]
+fn a_consumer_that_waits_for_an_open_transaction_is_not_stuck() {
+    behind()
+        .alive_for(50)
+        .with(|run| run.traffic.offsets_unstable_at = Some(run.traffic.now))
+        .finds(&[Pending]);
+}
+
+#[test]
+fn a_stall_is_a_defect_of_the_library_only_with_its_release_and_its_requests() {
+    let refused = |software| {
+        behind()
+            .with_library(software)
+            .refused(FaultApi::OffsetFetch, ResponseError::NotCoordinator)
+            .succeeded(FaultApi::FindCoordinator)
+    };
+    let report = refused("librdkafka 2.16.0")
+        .alive_for(5)
+        .finds(&[Pending, LibraryDefect]);
+    assert_eq!(report.findings[1].severity, Severity::Warning);
+    refused("librdkafka 1.5.0").alive_for(5).finds(&[Pending]);
+    refused("kgo v1.22.4").alive_for(5).finds(&[Pending]);
+    refused("librdkafka 2.16.0")
+        .succeeded(FaultApi::OffsetFetch)
+        .alive_for(5)
+        .finds(&[Pending]);
+    refused("librdkafka 2.16.0")
+        .fault(APP_KILL)
+        .alive_for(5)
+        .finds(&[Pending]);
+}
+
+#[test]
+fn a_stall_that_a_later_release_repairs_is_an_error() {
+    let hung = |id: &'static str| {
+        behind()
+            .with(|run| run.traffic.clients[0].id = id.into())
+            .succeeded(FaultApi::EndTxn)
+            .node_stays_down()
+    };
+    let report = hung("aiokafka-0.12.0")
+        .alive_for(25)
+        .finds(&[LibraryDefect, Pending]);
+    assert_eq!(report.conclusion(), Conclusion::Fail);
+    hung("aiokafka-0.13.0").alive_for(25).finds(&[Pending]);
+    hung("aiokafka-0.12.0")
+        .after(1)
+        .succeeded(FaultApi::FindCoordinator)
+        .alive_for(25)
+        .finds(&[Pending]);
+}

@@ -1,0 +1,362 @@
+//! The errors that Apache Kafka returns to producers, transactions and consumers while a broker restarts, a leader
+//! changes, a group rebalances or the cluster is overloaded.
+//!
+//! `crash-test`, `run --faults` and `net fail` take their errors from this table. The sources in Apache Kafka are
+//! `ReplicaManager` and `Partition` for partitions, `GroupCoordinatorService` and `CoordinatorOperationExceptionHelper` for
+//! groups, and `TransactionCoordinator` and `TransactionStateManager` for transactions.
+//!
+//! The table leaves out the errors that need a state which a relay cannot bring about, such as ILLEGAL_GENERATION and
+//! FENCED_LEADER_EPOCH. The rounds with a real rebalance or a real failover cause those.
+
+use std::fmt;
+
+use chronik_client::ErrorCode;
+use kafka_protocol::ResponseError::{
+    self, ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
+    FencedMemberEpoch, FetchSessionIdNotFound, InvalidProducerEpoch, LeaderNotAvailable,
+    MessageTooLarge, NotCoordinator, NotEnoughReplicas, NotEnoughReplicasAfterAppend,
+    NotLeaderOrFollower, OffsetNotAvailable, ProducerFenced, RebalanceInProgress, RequestTimedOut,
+    UnknownLeaderEpoch, UnknownMemberId, UnknownTopicId, UnknownTopicOrPartition,
+    UnstableOffsetCommit,
+};
+use serde::{Deserialize, Serialize};
+
+use self::ErrorPlace::{Partition, Response, Topic};
+use self::Situation::{
+    BatchTooLarge, CoordinatorLoads, CoordinatorMoved, LeaderChange, MemberRemoved, NoCoordinator,
+    Overload, PendingOffsets, ProducerReplaced, Rebalance, SessionLost, StaleMetadata,
+    TooFewReplicas, TransactionEnding,
+};
+use super::request::FaultApi::{
+    self, AddOffsetsToTxn, AddPartitionsToTxn, ConsumerGroupHeartbeat, EndTxn, Fetch,
+    FindCoordinator, Heartbeat, InitProducerId, JoinGroup, LeaveGroup, ListOffsets, Metadata,
+    OffsetCommit, OffsetFetch, OffsetForLeaderEpoch, Produce, SyncGroup, TxnOffsetCommit,
+};
+use super::request::RequestFeature::{
+    self, AcksAll, Commit, FetchSession, GroupKey, LatestOffset, LeaderEpoch, MemberId,
+    RequireStable, SeveralRecords, TopicIds, TopicNames, TransactionalId,
+};
+
+/// An error as a relay injects it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InjectedError {
+    pub code: i16,
+    pub place: ErrorPlace,
+    /// Whether the request has its effect in spite of the error. False for requests that only read.
+    pub is_executed: bool,
+}
+
+/// Where in a response an error stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ErrorPlace {
+    /// At the top, or in the entry of a group or key if the response can have several.
+    Response,
+    Topic,
+    Partition,
+}
+
+/// The state of a cluster in which Kafka returns an error.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Situation {
+    LeaderChange,
+    StaleMetadata,
+    TooFewReplicas,
+    Overload,
+    BatchTooLarge,
+    SessionLost,
+    CoordinatorMoved,
+    CoordinatorLoads,
+    NoCoordinator,
+    Rebalance,
+    MemberRemoved,
+    PendingOffsets,
+    TransactionEnding,
+    ProducerReplaced,
+}
+
+/// One row of the table.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct KafkaError {
+    pub api: FaultApi,
+    pub injected: InjectedError,
+    /// Kafka returns the error only for requests with this feature.
+    pub only: Option<RequestFeature>,
+    pub situation: Situation,
+}
+
+/// A row for a request that Kafka has not executed.
+const fn row(
+    api: FaultApi,
+    error: ResponseError,
+    place: ErrorPlace,
+    situation: Situation,
+) -> KafkaError {
+    KafkaError {
+        api,
+        injected: InjectedError {
+            code: error.code(),
+            place,
+            is_executed: false,
+        },
+        only: None,
+        situation,
+    }
+}
+
+/// The first row of each request is its most common error, and shows where other errors stand.
+#[rustfmt::skip]
+static TABLE: &[KafkaError] = &[
+    row(Produce, NotEnoughReplicas, Partition, TooFewReplicas).only(AcksAll),
+    row(Produce, NotEnoughReplicasAfterAppend, Partition, TooFewReplicas).only(AcksAll).executed(),
+    row(Produce, NotLeaderOrFollower, Partition, LeaderChange),
+    row(Produce, NotLeaderOrFollower, Partition, LeaderChange).only(AcksAll).executed(),
+    row(Produce, RequestTimedOut, Partition, Overload).only(AcksAll).executed(),
+    row(Produce, UnknownTopicOrPartition, Partition, StaleMetadata),
+    row(Produce, MessageTooLarge, Partition, BatchTooLarge).only(SeveralRecords),
+    row(Produce, InvalidProducerEpoch, Partition, ProducerReplaced).only(TransactionalId),
+
+    row(Fetch, NotLeaderOrFollower, Partition, LeaderChange),
+    row(Fetch, UnknownLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
+    row(Fetch, UnknownTopicOrPartition, Partition, StaleMetadata).only(TopicNames),
+    row(Fetch, UnknownTopicId, Partition, StaleMetadata).only(TopicIds),
+    row(Fetch, FetchSessionIdNotFound, Response, SessionLost).only(FetchSession),
+
+    row(ListOffsets, NotLeaderOrFollower, Partition, LeaderChange),
+    row(ListOffsets, UnknownLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
+    row(ListOffsets, OffsetNotAvailable, Partition, LeaderChange).only(LatestOffset),
+    row(ListOffsets, UnknownTopicOrPartition, Partition, StaleMetadata),
+
+    row(OffsetForLeaderEpoch, NotLeaderOrFollower, Partition, LeaderChange),
+    row(OffsetForLeaderEpoch, UnknownLeaderEpoch, Partition, LeaderChange),
+    row(OffsetForLeaderEpoch, UnknownTopicOrPartition, Partition, StaleMetadata),
+
+    row(Metadata, LeaderNotAvailable, Partition, LeaderChange),
+    row(Metadata, UnknownTopicOrPartition, Topic, StaleMetadata),
+
+    row(FindCoordinator, CoordinatorNotAvailable, Response, NoCoordinator).only(GroupKey),
+    row(FindCoordinator, CoordinatorNotAvailable, Response, NoCoordinator).only(TransactionalId),
+
+    row(JoinGroup, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(JoinGroup, NotCoordinator, Response, CoordinatorMoved),
+    row(JoinGroup, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(JoinGroup, UnknownMemberId, Response, MemberRemoved).only(MemberId),
+
+    row(SyncGroup, RebalanceInProgress, Response, Rebalance),
+    row(SyncGroup, NotCoordinator, Response, CoordinatorMoved),
+    row(SyncGroup, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(SyncGroup, UnknownMemberId, Response, MemberRemoved),
+
+    row(Heartbeat, NotCoordinator, Response, CoordinatorMoved),
+    row(Heartbeat, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(Heartbeat, RebalanceInProgress, Response, Rebalance),
+    row(Heartbeat, UnknownMemberId, Response, MemberRemoved),
+
+    row(ConsumerGroupHeartbeat, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(ConsumerGroupHeartbeat, NotCoordinator, Response, CoordinatorMoved),
+    row(ConsumerGroupHeartbeat, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(ConsumerGroupHeartbeat, FencedMemberEpoch, Response, MemberRemoved),
+    row(ConsumerGroupHeartbeat, UnknownMemberId, Response, MemberRemoved),
+
+    row(LeaveGroup, NotCoordinator, Response, CoordinatorMoved),
+    row(LeaveGroup, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(LeaveGroup, CoordinatorNotAvailable, Response, NoCoordinator),
+
+    row(OffsetFetch, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(OffsetFetch, NotCoordinator, Response, CoordinatorMoved),
+    row(OffsetFetch, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(OffsetFetch, UnstableOffsetCommit, Partition, PendingOffsets).only(RequireStable),
+
+    row(OffsetCommit, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
+    row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
+    row(OffsetCommit, CoordinatorNotAvailable, Partition, TooFewReplicas).executed(),
+    row(OffsetCommit, RequestTimedOut, Partition, Overload).executed(),
+    row(OffsetCommit, UnknownMemberId, Partition, MemberRemoved).only(MemberId),
+
+    row(InitProducerId, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(InitProducerId, NotCoordinator, Response, CoordinatorMoved).only(TransactionalId),
+    row(InitProducerId, CoordinatorNotAvailable, Response, Overload).only(TransactionalId).executed(),
+    row(InitProducerId, ConcurrentTransactions, Response, TransactionEnding).only(TransactionalId),
+
+    row(AddPartitionsToTxn, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
+    row(AddPartitionsToTxn, NotCoordinator, Partition, CoordinatorMoved),
+    row(AddPartitionsToTxn, CoordinatorNotAvailable, Partition, Overload).executed(),
+    row(AddPartitionsToTxn, ConcurrentTransactions, Partition, TransactionEnding),
+
+    row(AddOffsetsToTxn, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(AddOffsetsToTxn, NotCoordinator, Response, CoordinatorMoved),
+    row(AddOffsetsToTxn, CoordinatorNotAvailable, Response, Overload).executed(),
+    row(AddOffsetsToTxn, ConcurrentTransactions, Response, TransactionEnding),
+
+    row(TxnOffsetCommit, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
+    row(TxnOffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
+    row(TxnOffsetCommit, CoordinatorNotAvailable, Partition, Overload).executed(),
+    row(TxnOffsetCommit, UnknownMemberId, Partition, MemberRemoved).only(MemberId),
+
+    row(EndTxn, CoordinatorLoadInProgress, Response, CoordinatorLoads),
+    row(EndTxn, NotCoordinator, Response, CoordinatorMoved),
+    row(EndTxn, CoordinatorNotAvailable, Response, Overload).executed(),
+    row(EndTxn, ConcurrentTransactions, Response, TransactionEnding).executed(),
+    row(EndTxn, ProducerFenced, Response, ProducerReplaced).only(Commit),
+];
+
+impl KafkaError {
+    const fn only(mut self, feature: RequestFeature) -> Self {
+        self.only = Some(feature);
+        self
+    }
+
+    const fn executed(mut self) -> Self {
+        self.injected.is_executed = true;
+        self
+    }
+
+    /// The rows for one kind of request. There is at least one.
+    pub fn all_of(api: FaultApi) -> impl Iterator<Item = Self> {
+        TABLE.iter().copied().filter(move |row| row.api == api)
+    }
+
+    /// Whether clients repeat the request by themselves, so that their callers see no error.
+    pub fn is_retriable(self) -> bool {
+        !matches!(
+            self.situation,
+            BatchTooLarge | MemberRemoved | ProducerReplaced | Rebalance
+        )
+    }
+
+    /// Whether the tests give this error only for an output topic. A broker that does not know a topic makes many consumers
+    /// wait for `metadata.max.age.ms`, and since KRaft a restarted broker serves only when it has all metadata.
+    pub fn is_only_for_producers(self) -> bool {
+        self.api == Metadata && self.situation == StaleMetadata
+    }
+
+    /// The errors that follow this one while the broker restarts. Each list is one way in which that can go on.
+    pub fn sequels(self) -> Vec<Vec<Self>> {
+        let is_not_leader = self.injected.code == NotLeaderOrFollower.code();
+        if is_not_leader && [Produce, Fetch].contains(&self.api) && !self.injected.is_executed {
+            let applies = |next: &Self| self.api == Produce || !next.is_only_for_producers();
+            return Self::all_of(Metadata)
+                .filter(applies)
+                .map(|next| vec![next])
+                .collect();
+        }
+        if self.situation != CoordinatorMoved || self.api == LeaveGroup {
+            return Vec::new();
+        }
+        let key = match self.api {
+            InitProducerId | AddPartitionsToTxn | AddOffsetsToTxn | EndTxn => TransactionalId,
+            _ => GroupKey,
+        };
+        let lookup = Self::all_of(FindCoordinator).filter(|row| row.only == Some(key));
+        let loading = Self::all_of(self.api).filter(|row| row.situation == CoordinatorLoads);
+        vec![lookup.chain(loading).collect()]
+    }
+}
+
+impl InjectedError {
+    /// Any error for a request, also one that is not in the table. Such an error stands where the most common one does,
+    /// and its request is not executed.
+    pub fn of(api: FaultApi, code: i16) -> Self {
+        let usual = KafkaError::all_of(api).next();
+        let listed = KafkaError::all_of(api).find(|row| row.injected.code == code);
+        let place = match (listed, api) {
+            (Some(row), _) => row.injected.place,
+            (None, Metadata) => Topic,
+            (None, _) => usual.map_or(Response, |row| row.injected.place),
+        };
+        Self {
+            code,
+            place,
+            is_executed: listed.is_some_and(|row| row.injected.is_executed),
+        }
+    }
+}
+
+impl fmt::Display for KafkaError {
+    /// A name that is unique among the rows of a request, such as `NOT_LEADER_OR_FOLLOWER/executed`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&ErrorCode(self.injected.code).name())?;
+        let first = Self::all_of(self.api).find(|row| row.injected.code == self.injected.code);
+        match first {
+            Some(first) if first == *self => Ok(()),
+            _ if self.injected.is_executed => f.write_str("/executed"),
+            _ => f.write_str("/transaction"),
+        }
+    }
+}
+
+impl fmt::Display for Situation {
+    /// A clause that can follow "when".
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            LeaderChange => "the leader of a partition changes",
+            StaleMetadata => {
+                "a broker does not know the topic yet, as after a restart with ZooKeeper"
+            }
+            TooFewReplicas => "too few replicas are in sync",
+            Overload => "the replication of a write times out",
+            BatchTooLarge => "a batch of several records exceeds max.message.bytes",
+            SessionLost => "the broker has lost the fetch session",
+            CoordinatorMoved => "another broker has become the coordinator",
+            CoordinatorLoads => "a new coordinator is still loading its state",
+            NoCoordinator => "the coordinator is shutting down, or has no successor yet",
+            Rebalance => "the group rebalances",
+            MemberRemoved => "the group has removed the member",
+            PendingOffsets => "an open transaction has offsets of the group",
+            TransactionEnding => "the markers of a transaction are still being written",
+            ProducerReplaced => {
+                "the transaction has timed out, or another producer has taken its id"
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::ValueEnum;
+
+    use super::*;
+
+    #[test]
+    fn each_request_has_errors_with_different_names() {
+        for api in FaultApi::value_variants() {
+            let names: Vec<_> = KafkaError::all_of(*api)
+                .map(|row| row.to_string())
+                .collect();
+            assert!(!names.is_empty(), "{api}");
+            assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "{names:?}");
+        }
+    }
+
+    fn markdown() -> String {
+        let mut lines = vec![String::from(
+            "| request | error | stands in | executed | Kafka returns it when |\n|---|---|---|---|---|",
+        )];
+        for row in TABLE {
+            let place = format!("{:?}", row.injected.place).to_lowercase();
+            let executed = if row.injected.is_executed {
+                "yes"
+            } else {
+                "no"
+            };
+            lines.push(format!(
+                "| `{}` | `{row}` | the {place} | {executed} | {} |",
+                row.api, row.situation
+            ));
+        }
+        lines.join("\n")
+    }
+
+    #[test]
+    fn the_errors_page_matches_the_table() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/kafka-errors.md");
+        let old = std::fs::read_to_string(path).unwrap();
+        let (text, _) = old.split_once("<!-- generated -->").unwrap();
+        let page = format!("{text}<!-- generated -->\n\n{}\n", markdown());
+        if page != old {
+            std::fs::write(path, page).unwrap();
+            panic!("docs/kafka-errors.md was out of date, and has been written again");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Makes an injected error true. If it says that a member, a fetch session or a producer's epoch is gone, the relay first
+//! removes that from the cluster.
+//!
+//! Otherwise the client would be in a state that Kafka never causes. For example, it would join again beside its old
+//! member, and wait for that member's session to expire.
+
+use std::time::Duration;
+
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::transactions::init_request;
+use chronik_client::{BrokerAddress, CallError};
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{FetchRequest, RequestKind, TransactionalId};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// The relay's own producer starts no transaction, so any timeout that the broker accepts will do.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// The session epoch that closes a fetch session (KIP-227).
+const CLOSING_EPOCH: i32 = -1;
+
+/// Removes what the error `code` for `request` declares gone, if anything. `node` is the address to which the client has
+/// sent the request. Fails if a node does not answer or refuses.
+pub(super) async fn make_true(
+    request: &RequestKind,
+    code: i16,
+    node: &BrokerAddress,
+) -> Result<(), CallError> {
+    match ResponseError::try_from_code(code) {
+        Some(ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch) => {
+            remove_member(request, node).await
+        }
+        Some(ResponseError::FetchSessionIdNotFound) => close_session(request, node).await,
+        Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch) => {
+            fence_producer(request, node).await
+        }
+        _ => Ok(()),
+    }
+}
+
+async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
+    let (group, member) = match request {
+        RequestKind::JoinGroup(join) => (&join.group_id, &join.member_id),
+        RequestKind::SyncGroup(sync) => (&sync.group_id, &sync.member_id),
+        RequestKind::Heartbeat(heartbeat) => (&heartbeat.group_id, &heartbeat.member_id),
+        RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
+            (&heartbeat.group_id, &heartbeat.member_id)
+        }
+        RequestKind::OffsetCommit(commit) => (&commit.group_id, &commit.member_id),
+        RequestKind::TxnOffsetCommit(commit) => (&commit.group_id, &commit.member_id),
+        _ => return Ok(()),
+    };
+    if member.is_empty() {
+        return Ok(());
+    }
+    coordinator(node, CoordinatorOf::Group, group)
+        .await?
+        .remove_member(group, member.to_string())
+        .await
+}
+
+async fn close_session(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
+    if let RequestKind::Fetch(fetch) = request {
+        let close = FetchRequest::default()
+            .with_session_id(fetch.session_id)
+            .with_session_epoch(CLOSING_EPOCH);
+        Admin::connect(node, REQUEST_TIMEOUT)
+            .await?
+            .call(close)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Raises the epoch of the transactional id, which also aborts its open transaction. The coordinator does that even if it
+/// then answers CONCURRENT_TRANSACTIONS.
+async fn fence_producer(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
+    if let Some(id) = transactional_id(request) {
+        coordinator(node, CoordinatorOf::TransactionalId, id)
+            .await?
+            .call(init_request(id, TRANSACTION_TIMEOUT))
+            .await?;
+    }
+    Ok(())
+}
+
+pub(super) fn transactional_id(request: &RequestKind) -> Option<&TransactionalId> {
+    match request {
+        RequestKind::Produce(produce) => produce.transactional_id.as_ref(),
+        RequestKind::InitProducerId(init) => init.transactional_id.as_ref(),
+        RequestKind::AddPartitionsToTxn(add) => Some(&add.v3_and_below_transactional_id),
+        RequestKind::AddOffsetsToTxn(add) => Some(&add.transactional_id),
+        RequestKind::TxnOffsetCommit(commit) => Some(&commit.transactional_id),
+        RequestKind::EndTxn(end) => Some(&end.transactional_id),
+        _ => None,
+    }
+}
+
+async fn coordinator(
+    node: &BrokerAddress,
+    key_type: CoordinatorOf,
+    key: &str,
+) -> Result<Admin, CallError> {
+    let found = Admin::connect(node, REQUEST_TIMEOUT)
+        .await?
+        .find_coordinator(key_type, key)
+        .await?;
+    Ok(Admin::connect(&found.addr, REQUEST_TIMEOUT).await?)
+}

@@ -1,0 +1,156 @@
+//! An injected error is one that Kafka could give: the cluster is in the state that the error reports.
+
+use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::producer::{Acks, now_ms, produce_request};
+use chronik_client::transactions::init_request;
+use chronik_client::{BrokerAddress, BrokerProfile};
+use chronik_protocol::records::BatchBuilder;
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId, TopicName,
+    TransactionalId,
+};
+
+use crate::support::cluster::{SOON, broker_at};
+use crate::support::user::User;
+use crate::support::wait::until;
+
+/// One node with the topic `a`.
+struct RelayedNode {
+    user: User,
+    relay: BrokerAddress,
+    node: BrokerAddress,
+}
+
+impl RelayedNode {
+    fn start() -> Self {
+        let user = User::new();
+        let status = user.up(&["--nodes", "1", "--client-links"]);
+        user.script("chronik-dev topic create a --partitions 1");
+        let port = status["nodes"][0]["ports"]["kafka"].as_u64().unwrap();
+        Self {
+            relay: broker_at(status["bootstrap"].as_str().unwrap()),
+            node: BrokerProfile::anonymous().on_loopback(port as u16),
+            user,
+        }
+    }
+
+    async fn connect(&self) -> Admin {
+        Admin::connect(&self.relay, SOON).await.unwrap()
+    }
+
+    fn fail_once(&self, request_and_error: &str) {
+        self.user.script(&format!(
+            "chronik-dev net fail {request_and_error} --count 1"
+        ));
+    }
+}
+
+#[tokio::test]
+async fn a_relay_offers_the_same_request_versions_as_its_node() {
+    let cluster = RelayedNode::start();
+    let offered = async |address| {
+        let broker = Admin::connect(address, SOON).await.unwrap();
+        broker
+            .call(ApiVersionsRequest::default())
+            .await
+            .unwrap()
+            .api_keys
+    };
+    assert_eq!(offered(&cluster.relay).await, offered(&cluster.node).await);
+}
+
+#[tokio::test]
+async fn a_write_is_stored_exactly_if_its_error_says_that_it_may_be() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    for (name, error) in [
+        ("NOT_ENOUGH_REPLICAS", ResponseError::NotEnoughReplicas),
+        (
+            "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+            ResponseError::NotEnoughReplicasAfterAppend,
+        ),
+    ] {
+        cluster.fail_once(&format!("produce {name}"));
+        let mut batch = BatchBuilder::new();
+        batch.push(now_ms(), None, Some(name.as_bytes()), &[]);
+        let request = produce_request("a", [(0, batch.build())], Acks::All, SOON);
+        let response = broker.call(request).await.unwrap();
+        let result = &response.responses[0].partition_responses[0];
+        assert_eq!(result.error_code, error.code());
+    }
+    assert_eq!(
+        cluster
+            .user
+            .script("chronik-dev consume a --from-beginning"),
+        "NOT_ENOUGH_REPLICAS_AFTER_APPEND\n"
+    );
+}
+
+#[tokio::test]
+async fn a_member_that_is_said_to_be_unknown_is_removed() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    let join = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("g".into()))
+        .with_member_id("member".into())
+        .with_rebalance_timeout_ms(30_000)
+        .with_subscribed_topic_names(Some(vec![TopicName("a".into())]))
+        .with_topic_partitions(Some(Vec::new()));
+    let epoch = until("the member has joined", async || {
+        cluster.user.run(&["group", "describe", "g"]);
+        let joined = broker.call(join.clone()).await.unwrap();
+        (joined.error_code == 0)
+            .then_some(joined.member_epoch)
+            .ok_or(format!("{joined:?}"))
+    })
+    .await;
+    let heartbeat = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(join.group_id)
+        .with_member_id(join.member_id)
+        .with_member_epoch(epoch);
+    let code = async || broker.call(heartbeat.clone()).await.unwrap().error_code;
+
+    cluster.fail_once("consumer-group-heartbeat NOT_COORDINATOR");
+    assert_eq!(
+        [code().await, code().await],
+        [ResponseError::NotCoordinator.code(), 0]
+    );
+    cluster.fail_once("consumer-group-heartbeat UNKNOWN_MEMBER_ID");
+    assert_eq!(
+        [code().await, code().await],
+        [ResponseError::UnknownMemberId.code(); 2]
+    );
+}
+
+#[tokio::test]
+async fn a_producer_that_is_said_to_be_fenced_is_fenced() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    let id = TransactionalId("t".into());
+    let producer = until("the producer has an id", async || {
+        drop(
+            broker
+                .find_coordinator(CoordinatorOf::TransactionalId, &id)
+                .await,
+        );
+        let started = broker.call(init_request(&id, SOON)).await.unwrap();
+        (started.error_code == 0)
+            .then(|| started.clone())
+            .ok_or(format!("{started:?}"))
+    })
+    .await;
+    let commit = EndTxnRequest::default()
+        .with_transactional_id(id)
+        .with_producer_id(producer.producer_id)
+        .with_producer_epoch(producer.producer_epoch)
+        .with_committed(true);
+    let code = async || broker.call(commit.clone()).await.unwrap().error_code;
+
+    assert_ne!(code().await, ResponseError::ProducerFenced.code());
+    cluster.fail_once("end-txn PRODUCER_FENCED");
+    assert_eq!(
+        [code().await, code().await],
+        [ResponseError::ProducerFenced.code(); 2]
+    );
+}

@@ -29,14 +29,27 @@ def engine(version):
     return ["--engine", "kafka", "--engine-home", folder / "jars"]
 
 
-def verdict(binary, expected, *words):
+def run_scenario(binary, *words):
     result = subprocess.run([binary, "scenario", *words, "--json"], capture_output=True, text=True, timeout=1800)
-    envelope = json.loads(result.stdout)
+    return json.loads(result.stdout)
+
+
+def verdict(binary, expected, *words):
+    envelope = run_scenario(binary, *words)
     assert envelope["data"] and envelope["data"]["verdict"] == expected, envelope["error"]
 
 
 def scenario(binary, version, *words, expected="pass"):
     verdict(binary, expected, *words, *engine(version))
+
+
+def old_transactions(binary):
+    """In some runs, a fenced producer discards the offset of its successor (docs/anomalies.md). All else must hold."""
+    envelope = run_scenario(binary, "transactions", *engine(OLD))
+    assert envelope["data"], envelope["error"]
+    (result,) = envelope["data"]["scenarios"]
+    broken = {anomaly["invariant"] for anomaly in result["anomalies"]}
+    assert result["verdict"] == "pass" or (result["verdict"], broken) == ("fail", {"committed-offsets"}), result
 
 
 def runs(pid):
@@ -86,7 +99,7 @@ def cases(binary):
         yield f"{NEWEST} {name}", partial(scenario, binary, NEWEST, name)
     yield f"{NEWEST} unsafe settings", partial(scenario, binary, NEWEST, "unclean-election", UNSAFE, expected="fail")
     yield f"{OLDER} unsafe settings", partial(scenario, binary, OLDER, "unclean-election", UNSAFE, expected="unknown")
-    yield f"{OLD} transactions", partial(scenario, binary, OLD, "transactions")
+    yield f"{OLD} transactions", partial(old_transactions, binary)
     yield f"{OLD} late-commit", partial(scenario, binary, OLD, "late-commit", expected="fail")
     yield f"{NEWEST} Java producer", partial(newest_producer, binary)
     yield f"{OLDEST} network-partition", partial(scenario, binary, OLDEST, "network-partition")

@@ -61,6 +61,16 @@ def conda(program):
     return installed
 
 
+def interpreter(package, version, program):
+    """Returns the path of a program in one version of conda-forge's package, for a client that needs that version."""
+    prefix = INSTALLED / f"{package}-{version}"
+    with INSTALLING:
+        if not (prefix / "bin" / program).exists():
+            assert shutil.which("micromamba"), f"install micromamba, which installs {package} {version}"
+            run("micromamba", "create", "-y", "-p", prefix, "-c", "conda-forge", f"{package}={version}")
+    return prefix / "bin" / program
+
+
 def debian(program, package):
     def install(_folder, _version):
         need(program, package)
@@ -84,25 +94,32 @@ def unpacked(package):
     return install
 
 
-def pypi(*packages):
+def pypi(*packages, python=None):
+    """`python` is a version of Python, for releases that have no wheel for the one that runs this program."""
+
     def install(folder, version):
         pip = INSTALLED / "pip"
         with ONE_AT_A_TIME:
             once(pip, lambda unfinished: run(sys.executable, "-m", "venv", unfinished))
         wanted = [package.format(version) for package in packages]
-        words = [pip / "bin/python", "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
+        runner = interpreter("python", python, "python") if python else sys.executable
+        installer = runner if python else pip / "bin/python"
+        words = [installer, "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]
         once(folder, lambda unfinished: run(*words, "--target", unfinished, *wanted))
-        return lambda name: ["env", f"PYTHONPATH={folder}", sys.executable, PROGRAMS / name]
+        return lambda name: ["env", f"PYTHONPATH={folder}", runner, PROGRAMS / name]
 
     return install
 
 
-def npm(*packages):
+def npm(*packages, nodejs=None):
+    """`nodejs` is a version of Node.js, for a client that needs a newer one than the machine may have."""
+
     def install(folder, version):
+        node = interpreter("nodejs", nodejs, "node") if nodejs else "node"
         wanted = [package.format(version) for package in packages]
         words = ["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix"]
         once(folder, lambda unfinished: run(*words, unfinished, *wanted))
-        return lambda name: ["env", f"NODE_PATH={folder}/node_modules", "node", PROGRAMS / name]
+        return lambda name: ["env", f"NODE_PATH={folder}/node_modules", node, PROGRAMS / name]
 
     return install
 

@@ -253,6 +253,10 @@ impl TopicReader {
             .map(|partition| &partition.topic)
             .collect();
         let view = self.fetch_metadata().await?;
+        // What a rule has read of a topic before its deletion may be only a part of it.
+        topics.logs.retain(|partition, log| {
+            log.sides.is_empty() || !traffic.deleted_topics.contains(&*partition.topic)
+        });
         for partition in partitions(&view) {
             let new = PartitionLog::new(sides_in(rules, &view, &partition.topic));
             if needed.contains(&partition.topic) || !new.sides.is_empty() {

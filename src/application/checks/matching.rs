@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fmt;
 
-use chronik_supervisor::traffic::{OffsetChange, Partition};
+use chronik_supervisor::traffic::Partition;
 use indexmap::IndexMap;
 use uuid::Uuid;
 
@@ -227,21 +227,6 @@ impl<'a> Matching<'a> {
                     .keys()
                     .all(|id| !self.inputs.committed.contains_key(id))
         })
-    }
-
-    /// The resets of groups that read the input of the rule.
-    pub(crate) fn input_resets(&self) -> impl Iterator<Item = &OffsetChange> {
-        self.recording
-            .traffic
-            .offset_changes
-            .iter()
-            .filter(|change| {
-                change.group.is_some()
-                    && self
-                        .recording
-                        .sides(&change.partition)
-                        .contains(&self.rule.input)
-            })
     }
 
     /// Whether two different input records have the same id, so that an output record with that id cannot be traced to

@@ -12,11 +12,11 @@ pub(crate) mod matching;
 mod missing_output;
 mod offset_set;
 mod order;
+pub(crate) mod page_changes;
 pub(crate) mod problem;
 mod producer;
 pub(crate) mod record_times;
 mod repair;
-mod reset;
 mod resumption;
 mod stuck;
 mod torn_transaction;
@@ -94,16 +94,9 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
-    let mut problems = compare_outputs(matching);
-    for problem in &mut problems {
-        if reset::explains(matching, problem) {
-            *problem = RuleProblem::Undecided(Doubt::ResetGroup);
-        }
+    if page_changes::changed_topic(matching).is_some() {
+        return vec![RuleProblem::Undecided(Doubt::ChangedInPage)];
     }
-    problems
-}
-
-fn compare_outputs<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if matching.rule.amount.is_some() {
         return Vec::from_iter(amount::check(matching));
     }

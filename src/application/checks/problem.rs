@@ -88,8 +88,8 @@ pub(crate) enum Doubt {
     UnreadableInput,
     UnreadableOutput,
     RemovedRecords,
-    /// A user has reset a group that reads the input.
-    ResetGroup,
+    /// See [`super::page_changes`].
+    ChangedInPage,
     RepeatedIds,
     NoRepeatedKey,
     /// The store of an amount has a value that is no number.

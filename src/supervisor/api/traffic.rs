@@ -31,6 +31,9 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
     pub offset_changes: Vec<OffsetChange>,
+    /// The topics that the browser page has asked to empty or delete, or for which it has asked to reset a group.
+    #[serde(default)]
+    pub changed_in_page: BTreeSet<String>,
     pub resumptions: Vec<Resumption>,
     /// In the order of their results.
     #[serde(default)]

@@ -97,21 +97,33 @@ fn a_group_is_not_blamed_for_the_records_that_the_page_has_made_it_skip() {
 }
 
 #[test]
-fn a_reset_in_the_page_excuses_only_the_inputs_that_it_has_skipped() {
+fn a_change_in_the_page_leaves_a_rule_undecided_if_the_application_uses_the_topic() {
     let page = Page::start_recorded();
-    let produce = "chronik-dev produce orders -K :";
-    let consume = "chronik-dev consume orders --group shop --from-beginning --max 1";
-    let verdict = "chronik-dev verdict --settle 100ms --expect 'orders -> invoices'";
-    page.user.script(&format!(
-        "chronik-dev topic create invoices; echo 1:a | chronik-dev produce invoices -K :; \
-         echo 1:a | {produce}; {consume}; echo 2:b | {produce}"
-    ));
-    page.change(&json!({ "action": "reset_group", "group": "shop", "to": "latest" }));
-    page.user
-        .expect(verdict, 7, "was reset in the browser page");
-    page.user
-        .script(&format!("echo 3:c | {produce}; {consume}"));
-    page.user.expect(verdict, 1, "lost");
+    let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> mails'";
+    // `orders` lies between two services.
+    let copy = |key| {
+        page.user.script(&format!(
+            "for topic in carts orders mails; do echo {key}:a | chronik-dev produce $topic -K :; done; \
+             for topic in carts orders; do chronik-dev consume $topic --group shop --from-beginning --max 1; done"
+        ))
+    };
+    let changes: [&dyn Fn(); 4] = [
+        &|| page.change(&json!({ "action": "reset_group", "group": "shop", "to": "earliest" })),
+        &|| page.change_orders("empty_topic"),
+        &|| page.change_orders("delete_topic"),
+        &|| drop(page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#)),
+    ];
+    for (key, change) in changes.iter().enumerate() {
+        page.user.script(
+            "chronik-dev reset; for topic in carts mails other; do chronik-dev topic create $topic; done",
+        );
+        copy(key);
+        page.change(&json!({ "action": "empty_topic", "topic": "other" }));
+        page.user.expect(verdict, 0, "PASS");
+        change();
+        page.user
+            .expect(verdict, 7, "were changed in the browser page");
+    }
 }
 
 #[test]

@@ -77,6 +77,9 @@ impl TopicCopy {
         {
             partition.topic = Arc::clone(&name);
         }
+        if traffic.changed_in_page.contains(topic) {
+            traffic.changed_in_page.insert(name.to_string());
+        }
         traffic
             .deleted_topics
             .extend([topic.to_owned(), name.to_string()]);

@@ -295,6 +295,13 @@ impl TrafficRecorder {
         &self.traffic
     }
 
+    /// See [`Traffic::changed_in_page`].
+    pub(crate) fn record_change_in_page(&mut self, topic: &str) {
+        self.record(topic.len(), |traffic| {
+            traffic.changed_in_page.insert(topic.to_owned());
+        });
+    }
+
     /// Records that a client has deleted a topic.
     pub(crate) fn record_deletion(&mut self, topic: &str) {
         let copy = self.topic_copies.remove(topic).unwrap_or_default();

@@ -116,6 +116,7 @@ impl ConnectionObserver {
                 self.recorder.lock().note_requested_topic(name);
             }
         }
+        self.note_changes_in_page(&body);
         match &body {
             RequestKind::Fetch(fetch) => self.note_positions(fetch),
             RequestKind::EndTxn(end) => {
@@ -152,6 +153,29 @@ impl ConnectionObserver {
             body: Some(body),
             idle_since: Duration::from_micros(self.last_frame_us.load(Ordering::Relaxed)),
             sent,
+        }
+    }
+
+    /// The request counts, and not its response, because a change may be made although its response is lost.
+    fn note_changes_in_page(&self, request: &RequestKind) {
+        let topics: Vec<_> = match request {
+            RequestKind::OffsetCommit(reset) => {
+                reset.topics.iter().map(|topic| &topic.name).collect()
+            }
+            RequestKind::DeleteRecords(deletion) => {
+                deletion.topics.iter().map(|topic| &topic.name).collect()
+            }
+            RequestKind::DeleteTopics(deletion) => {
+                let named = deletion.topics.iter().flat_map(|topic| &topic.name);
+                named.chain(&deletion.topic_names).collect()
+            }
+            _ => return,
+        };
+        let mut recorder = self.recorder.lock();
+        if recorder.traffic().is_page(self.client) {
+            for topic in topics {
+                recorder.record_change_in_page(topic);
+            }
         }
     }
 

@@ -1,0 +1,37 @@
+//! A user who changes the application's topics or groups in the browser page takes part in the result of a rule.
+//!
+//! A reset can make a correct service skip inputs, and it can give a wrong one a second chance. The traffic does not show
+//! which groups and topics lie between the input of a rule and its output, so each topic that a client reads counts.
+
+use super::matching::Matching;
+
+/// Returns a topic whose change in the page may have made the rule hold or break.
+pub(crate) fn changed_topic<'a>(matching: &Matching<'a>) -> Option<&'a str> {
+    let traffic = &matching.recording.traffic;
+    let is_in_rule = |topic: &str| {
+        let mut sides = matching.rule.outputs.iter().chain([&matching.rule.input]);
+        sides.any(|side| side.topic(|name| name == topic).is_some())
+    };
+    let is_read = |topic: &str| {
+        let mut fetches = traffic.fetches.iter();
+        fetches.any(|fetch| *fetch.partition.topic == *topic)
+    };
+    let is_written = |topic: &str| {
+        let mut batches = traffic.batches.iter();
+        batches.any(|batch| *batch.partition.topic == *topic && !traffic.is_page(batch.client))
+    };
+    let changed = traffic
+        .changed_in_page
+        .iter()
+        .map(String::as_str)
+        .find(|topic| is_in_rule(topic) || is_read(topic));
+    // In the topics of the rule, the page's records are told from the application's. Between two services they are not.
+    changed.or_else(|| {
+        traffic
+            .batches
+            .iter()
+            .filter(|batch| traffic.is_page(batch.client))
+            .map(|batch| &*batch.partition.topic)
+            .find(|topic| !is_in_rule(topic) && is_read(topic) && is_written(topic))
+    })
+}

@@ -23,6 +23,7 @@ while True:
     orders = [order for order in consumer.consume(100, timeout=0.1) if not order.error()]
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
+    producer.poll(0)
     if orders and time.monotonic() > due:
         producer.flush()
         consumer.commit(asynchronous=False)

@@ -8,7 +8,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
 consumer = Consumer(CLUSTER | GROUP)
-producer = Producer(CLUSTER | {"enable.idempotence": True})
+# Without the second setting, later batches overtake one that has failed for good.
+producer = Producer(CLUSTER | {"enable.idempotence": True, "enable.gapless.guarantee": True})
 
 
 def check_delivery(error, _invoice):
@@ -22,6 +23,7 @@ while True:
     orders = [order for order in consumer.consume(100, timeout=0.1) if not order.error()]
     for order in orders:
         producer.produce("invoices", order.value(), order.key(), on_delivery=check_delivery)
+    producer.poll(0)
     if orders and time.monotonic() > due:
         producer.flush()
         consumer.commit(asynchronous=False)

@@ -16,10 +16,6 @@ pub(crate) fn changed_topic<'a>(matching: &Matching<'a>) -> Option<&'a str> {
         let mut fetches = traffic.fetches.iter();
         fetches.any(|fetch| *fetch.partition.topic == *topic)
     };
-    let is_written = |topic: &str| {
-        let mut batches = traffic.batches.iter();
-        batches.any(|batch| *batch.partition.topic == *topic && !traffic.is_page(batch.client))
-    };
     let changed = traffic
         .changed_in_page
         .iter()
@@ -32,6 +28,6 @@ pub(crate) fn changed_topic<'a>(matching: &Matching<'a>) -> Option<&'a str> {
             .iter()
             .filter(|batch| traffic.is_page(batch.client))
             .map(|batch| &*batch.partition.topic)
-            .find(|topic| !is_in_rule(topic) && is_read(topic) && is_written(topic))
+            .find(|topic| !is_in_rule(topic) && is_read(topic))
     })
 }

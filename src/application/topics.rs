@@ -253,7 +253,7 @@ impl TopicReader {
             .map(|partition| &partition.topic)
             .collect();
         let view = self.fetch_metadata().await?;
-        // What a rule has read of a topic before its deletion may be only a part of it.
+        // The check may have read only a part of a topic before a client deleted it.
         topics.logs.retain(|partition, log| {
             log.sides.is_empty() || !traffic.deleted_topics.contains(&*partition.topic)
         });

@@ -21,7 +21,7 @@ pub(crate) fn changed_topic<'a>(matching: &Matching<'a>) -> Option<&'a str> {
         .iter()
         .map(String::as_str)
         .find(|topic| is_in_rule(topic) || is_read(topic));
-    // In the topics of the rule, the page's records are told from the application's. Between two services they are not.
+    // The rule ignores the page's records in its outputs. It cannot do so once a second service has passed them on.
     changed.or_else(|| {
         traffic
             .batches

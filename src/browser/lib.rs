@@ -61,18 +61,9 @@ pub fn router(
     client_ports: impl IntoIterator<Item = u16>,
     registry: Option<RegistryClient>,
 ) -> Router {
-    let recorded = brokers
-        .all()
-        .iter()
-        .zip(client_ports)
-        .map(|(broker, port)| {
-            let mut profile = broker.profile().clone();
-            profile.client_id = PAGE_CLIENT_ID;
-            profile.on_loopback(port)
-        });
     let browser = Browser {
         cluster_name: cluster_name.to_owned(),
-        recorded_brokers: BrokerAddresses::Direct(recorded.collect()),
+        recorded_brokers: brokers.recorded_as(PAGE_CLIENT_ID, client_ports),
         brokers,
         registry,
         workers: WorkerThreads::new(STACK_BYTES),

@@ -35,4 +35,6 @@ pub use admin::{LeaderlessPartition, leaderless_partitions};
 pub use api::{Api, InVersion};
 pub use connection::{Connection, PendingResponse};
 pub use error::{CallError, ClientError, ErrorCode};
-pub use profiles::{BrokerAddress, BrokerProfile, PAGE_CLIENT_ID};
+pub use profiles::{
+    ADMIN_CLIENT_ID, BrokerAddress, BrokerProfile, PAGE_CLIENT_ID, is_manual_client,
+};

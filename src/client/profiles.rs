@@ -19,8 +19,16 @@ use super::admin::resolve;
 use super::tls::Transport;
 
 const CLIENT_ID: &str = "chronik-dev";
-/// The client id with which the browser page writes and deletes. The relays record this client, but no fault hits it.
+/// The client id with which the browser page writes and deletes.
 pub const PAGE_CLIENT_ID: &str = "chronik-dev-page";
+/// The client id of the commands that reset or delete a group, and that empty or delete a topic.
+pub const ADMIN_CLIENT_ID: &str = "chronik-dev-admin";
+
+/// Whether this client makes a user's manual changes. The relays record such a client, but it is no part of the
+/// application, and no fault hits it.
+pub fn is_manual_client(client_id: &str) -> bool {
+    [PAGE_CLIENT_ID, ADMIN_CLIENT_ID].contains(&client_id)
+}
 
 /// Gets the address of a broker and the cluster id that it reports, and says whether it is the expected broker.
 pub type IdentityCheck =

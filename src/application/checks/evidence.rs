@@ -25,7 +25,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
     let is_silent = traffic
         .batches
         .iter()
-        .all(|batch| traffic.is_page(batch.client) || traffic.may_have_been_denied(batch))
+        .all(|batch| traffic.is_manual(batch.client) || traffic.may_have_been_denied(batch))
         && traffic.fetches.iter().all(|fetch| fetch.records == 0);
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
@@ -74,7 +74,7 @@ fn has_met_traffic(period: &FaultPeriod, recording: &Recording) -> bool {
             .saturating_add(RECONNECT_BACKOFF);
     let mut batches = traffic.batches.iter().filter(|batch| {
         during.contains(&batch.ended)
-            && !traffic.is_page(batch.client)
+            && !traffic.is_manual(batch.client)
             && !traffic.may_have_been_denied(batch)
             && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
     });

@@ -100,26 +100,32 @@ impl<'a> Fetches<'a> {
     }
 }
 
-/// The offsets that a group has passed because a user deleted their records, or reset the group.
+/// The offsets that a group has passed because a user deleted their records, or reset or deleted the group.
 fn passed_on_request<'a>(
     traffic: &'a Traffic,
     group: &'a str,
     partition: &'a Partition,
 ) -> impl Iterator<Item = Range<i64>> + 'a {
-    let position_at = move |time| {
+    let fetches = move || {
         traffic
-            .fetches
-            .iter()
-            .filter(|fetch| fetch.partition == *partition && fetch.at < time)
-            .filter(|fetch| traffic.clients[fetch.client].groups.contains(group))
+            .fetches_of(group)
+            .filter(move |fetch| fetch.partition == *partition)
+    };
+    let position_before = move |time| {
+        fetches()
+            .filter(|fetch| fetch.at < time)
             .map(|fetch| fetch.offsets.end)
             .max()
     };
+    let position_after = move |time| Some(fetches().find(|fetch| fetch.at >= time)?.offsets.start);
     traffic
         .offset_changes
         .iter()
         .filter(move |change| change.partition == *partition)
         .filter(move |change| change.group.as_deref().is_none_or(|only| only == group))
-        .filter_map(move |change| Some(position_at(change.at)?..change.offset))
+        .filter_map(move |change| {
+            let next = change.offset.or_else(|| position_after(change.at))?;
+            Some(position_before(change.at)?..next)
+        })
         .filter(|offsets| !offsets.is_empty())
 }

@@ -164,7 +164,7 @@ fn batches_of_page(
     for sent in traffic
         .batches
         .iter()
-        .filter(|sent| traffic.is_page(sent.client))
+        .filter(|sent| traffic.is_manual(sent.client))
     {
         let copy = || {
             let stored = &topics.logs.get(&sent.partition)?.batches;

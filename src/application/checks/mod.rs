@@ -8,11 +8,11 @@ mod early_commit;
 mod evidence;
 mod fetches;
 mod lost;
+pub(crate) mod manual_changes;
 pub(crate) mod matching;
 mod missing_output;
 mod offset_set;
 mod order;
-pub(crate) mod page_changes;
 pub(crate) mod problem;
 mod producer;
 pub(crate) mod record_times;
@@ -66,7 +66,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
     let ends = torn_transaction::RequestedEnds::new(&recording.traffic);
     Producer::all(recording).into_iter().map(move |producer| {
         let mut problems = Vec::new();
-        if recording.traffic.is_page(producer.client) {
+        if recording.traffic.is_manual(producer.client) {
             // The page sends each record once, and shows the result to its user. So only the cluster can be at fault.
             problems.push(lost::check_deleted_topics(&producer));
             problems.extend(lost::check(&producer, &acks));
@@ -94,8 +94,8 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
-    if page_changes::changed_topic(matching).is_some() {
-        return vec![RuleProblem::Undecided(Doubt::ChangedInPage)];
+    if manual_changes::changed_topic(matching).is_some() {
+        return vec![RuleProblem::Undecided(Doubt::ManualChange)];
     }
     if matching.rule.amount.is_some() {
         return Vec::from_iter(amount::check(matching));

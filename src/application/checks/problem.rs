@@ -88,8 +88,8 @@ pub(crate) enum Doubt {
     UnreadableInput,
     UnreadableOutput,
     RemovedRecords,
-    /// See [`super::page_changes`].
-    ChangedInPage,
+    /// See [`super::manual_changes`].
+    ManualChange,
     RepeatedIds,
     NoRepeatedKey,
     /// The store of an amount has a value that is no number.

@@ -14,8 +14,8 @@ use super::format::{
 };
 use crate::Recording;
 use crate::checks::amount::Totals;
+use crate::checks::manual_changes;
 use crate::checks::matching::{Matching, Occurrence};
-use crate::checks::page_changes;
 use crate::checks::problem::{Doubt, Repair, RuleProblem};
 use crate::checks::record_times::RecordTimes;
 use crate::finding::{Finding, FindingKind};
@@ -417,9 +417,9 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::RemovedRecords => {
             "retention, compaction or a deletion has removed records before the check".into()
         }
-        Doubt::ChangedInPage => format!(
-            "the records or committed offsets of {} were changed in the browser page, so the result may not be the application's own",
-            page_changes::changed_topic(matching).unwrap_or("a topic")
+        Doubt::ManualChange => format!(
+            "the records or committed offsets of {} were changed in the browser page, or with a `group` or `topic` command, so the result may not be the application's own",
+            manual_changes::changed_topic(matching).unwrap_or("a topic")
         ),
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"

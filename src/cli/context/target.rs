@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chronik_client::admin::{BrokerAddresses, ClusterAdmin};
 use chronik_client::bootstrap::{self, BootstrapError};
 use chronik_client::{
-    BrokerAddress, BrokerProfile, CallError, ClientError, LeaderlessPartition,
+    ADMIN_CLIENT_ID, BrokerAddress, BrokerProfile, CallError, ClientError, LeaderlessPartition,
     leaderless_partitions,
 };
 use chronik_model::defaults::ADMIN_TIMEOUT;
@@ -56,12 +56,19 @@ impl TargetArgs {
     /// Returns the broker addresses given by `--bootstrap`, or else those of the cluster named by `--cluster` (default
     /// `dev`). Fails if `--bootstrap` is invalid or that cluster is not running.
     ///
-    /// Unlike [`Self::resolve`], this never falls back to another cluster, so use it for commands that delete data.
-    pub(crate) async fn resolve_named(&self, printer: &Printer) -> Result<Target, Failure> {
-        match self.bootstrap {
-            Some(_) => self.resolve(printer).await,
-            None => Target::from_cluster(self.cluster.cluster_for_deletion()?).await,
+    /// Use it for commands that delete records or offsets. Unlike [`Self::resolve`], it never falls back to another
+    /// cluster. Its requests pass the cluster's relays, so that a verdict does not blame the application for the change.
+    pub(crate) async fn resolve_for_change(&self, printer: &Printer) -> Result<Target, Failure> {
+        if self.bootstrap.is_some() {
+            return self.resolve(printer).await;
         }
+        let cluster = self.cluster.cluster_for_deletion()?;
+        let mut target = Target::from_cluster(cluster.clone()).await?;
+        let spec = cluster.spec()?;
+        let ports = spec.node_ids().map(|node| spec.advertised_port(node));
+        target.addresses = target.addresses.recorded_as(ADMIN_CLIENT_ID, ports);
+        target.brokers = target.addresses.all().to_vec();
+        Ok(target)
     }
 
     /// Returns the broker addresses given by `--bootstrap`, or else those of the cluster named by `--cluster`. Fails if

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::{ErrorCode, PAGE_CLIENT_ID};
+use chronik_client::{ErrorCode, is_manual_client};
 use chronik_model::defaults::MAX_SHOWN_REFUSALS;
 use chronik_model::{NodeId, Refusal};
 use chronik_protocol::records::Record;
@@ -31,9 +31,10 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
     pub offset_changes: Vec<OffsetChange>,
-    /// The topics that the browser page has asked to empty or delete, or for which it has asked to reset a group.
+    /// The topics that a user has asked to empty or delete, in the browser page or with a command. Also the topics of a
+    /// group that the user has asked to reset or delete.
     #[serde(default)]
-    pub changed_in_page: BTreeSet<String>,
+    pub changed_manually: BTreeSet<String>,
     pub resumptions: Vec<Resumption>,
     /// In the order of their results.
     #[serde(default)]
@@ -188,15 +189,15 @@ pub struct CommittedOffset {
     pub at: Duration,
 }
 
-/// A request that changes where consumers continue, and that is not their own commit: a DeleteRecords, or the reset of a
-/// group in the browser page.
+/// A request that changes where consumers continue, and that is not their own commit: a DeleteRecords, a DeleteGroups,
+/// or the manual reset of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct OffsetChange {
     /// `None` for a DeleteRecords, which concerns all groups.
     pub group: Option<Arc<str>>,
     pub partition: Partition,
-    /// The new committed offset, or the new log start offset.
-    pub offset: i64,
+    /// The new committed offset, or the new log start offset. `None` after a DeleteGroups, when `auto.offset.reset` decides.
+    pub offset: Option<i64>,
     pub at: Duration,
 }
 
@@ -307,11 +308,24 @@ impl Traffic {
         self.refusals.len() >= MAX_SHOWN_REFUSALS || self.refusals.iter().any(names_topic)
     }
 
-    /// Whether the client with this index is the browser page, which is no part of the application.
-    pub fn is_page(&self, client: usize) -> bool {
+    /// Whether the client with this index makes manual changes. See [`is_manual_client`].
+    pub fn is_manual(&self, client: usize) -> bool {
         self.clients
             .get(client)
-            .is_some_and(|client| client.id == PAGE_CLIENT_ID)
+            .is_some_and(|client| is_manual_client(&client.id))
+    }
+
+    /// The fetches of the clients that belong to this group.
+    pub fn fetches_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a FetchedRange> {
+        self.fetches
+            .iter()
+            .filter(move |fetch| self.clients[fetch.client].groups.contains(group))
+    }
+
+    pub fn partitions_fetched_by(&self, group: &str) -> BTreeSet<Partition> {
+        self.fetches_of(group)
+            .map(|fetch| fetch.partition.clone())
+            .collect()
     }
 
     /// Discards the requests from before this time. The clients and the faults stay.

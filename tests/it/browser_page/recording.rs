@@ -1,4 +1,4 @@
-//! What `verdict` and the faults of clients see of the page.
+//! What `verdict` and the faults of clients see of the page, and of the commands that make the same changes.
 
 use chronik_client::BrokerProfile;
 use chronik_client::admin::Admin;
@@ -19,6 +19,10 @@ impl Page {
 
     fn change_orders(&self, action: &str) {
         self.change(&json!({ "action": action, "topic": "orders" }));
+    }
+
+    fn run(&self, command: &str) {
+        self.user.script(&format!("chronik-dev {command}"));
     }
 
     /// Writes two records, of which the group `shop` reads and commits one.
@@ -80,24 +84,34 @@ fn a_record_that_the_page_has_written_is_no_output_of_a_rule() {
 }
 
 #[test]
-fn a_group_is_not_blamed_for_the_records_that_the_page_has_made_it_skip() {
+fn a_group_is_not_blamed_for_the_records_that_a_manual_change_has_made_it_skip() {
     let page = Page::start_recorded();
-    let chores = [
-        json!({ "action": "empty_topic", "topic": "orders" }),
-        json!({ "action": "reset_group", "group": "shop", "to": "latest" }),
+    let changes: [&dyn Fn(); 5] = [
+        &|| page.change_orders("empty_topic"),
+        &|| page.change(&json!({ "action": "reset_group", "group": "shop", "to": "latest" })),
+        &|| page.run("topic truncate orders"),
+        &|| page.run("group reset shop --to end"),
+        &|| {
+            page.run("group delete shop");
+            // A group without offsets reads only new records.
+            page.user.script(
+                "chronik-dev consume orders --group shop --max 1 & \
+                 while kill -0 $!; do echo new | chronik-dev produce orders; done",
+            );
+        },
     ];
-    for chore in chores {
+    for (index, change) in changes.iter().enumerate() {
         page.consume_half_of_orders();
         page.user.script("seq 3 | chronik-dev produce orders");
-        page.change(&chore);
+        change();
         page.consume_half_of_orders();
         let findings = page.user.data(&["verdict"])["findings"].to_string();
-        assert!(!findings.contains("skipped-offsets"), "{chore}: {findings}");
+        assert!(!findings.contains("skipped-offsets"), "{index}: {findings}");
     }
 }
 
 #[test]
-fn a_change_in_the_page_leaves_a_rule_undecided_if_the_application_uses_the_topic() {
+fn a_manual_change_leaves_a_rule_undecided_if_the_application_uses_the_topic() {
     let page = Page::start_recorded();
     let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> mails'";
     // `orders` lies between two services.
@@ -107,11 +121,15 @@ fn a_change_in_the_page_leaves_a_rule_undecided_if_the_application_uses_the_topi
              for topic in carts orders; do chronik-dev consume $topic --group shop --from-beginning --max 1; done"
         ))
     };
-    let changes: [&dyn Fn(); 4] = [
+    let changes: [&dyn Fn(); 8] = [
         &|| page.change(&json!({ "action": "reset_group", "group": "shop", "to": "earliest" })),
         &|| page.change_orders("empty_topic"),
         &|| page.change_orders("delete_topic"),
         &|| drop(page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#)),
+        &|| page.run("group reset shop --to start"),
+        &|| page.run("group delete shop"),
+        &|| page.run("topic truncate orders"),
+        &|| page.run("topic delete orders"),
     ];
     for (key, change) in changes.iter().enumerate() {
         page.user.script(

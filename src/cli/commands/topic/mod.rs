@@ -239,7 +239,7 @@ fn config_notes(configs: &[(String, String)], target: &Target) -> impl Iterator<
 }
 
 async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
-    let target = args.target.resolve_named(printer).await?;
+    let target = args.target.resolve_for_change(printer).await?;
     let name = &args.name;
     target
         .suggest_topic(name, target.require_topic(name).await)
@@ -342,7 +342,7 @@ fn check_reset(reset: &[String], known: &[ConfigEntry]) -> Result<(), Failure> {
 
 /// Deletes no topic if one is missing, because that word may not have been meant as a topic.
 async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
-    let target = args.target.resolve_named(printer).await?;
+    let target = args.target.resolve_for_change(printer).await?;
     let admin = controller(&target).await?;
     if args.names.len() > 1 && !args.if_exists {
         for name in &args.names {

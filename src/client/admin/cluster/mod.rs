@@ -49,6 +49,22 @@ impl BrokerAddresses {
         )
     }
 
+    /// The same nodes, for a client with this id that passes their relays, if they have any. `client_ports` has the port
+    /// on loopback at which clients reach each node, node 1 first.
+    #[must_use]
+    pub fn recorded_as(
+        &self,
+        client_id: &'static str,
+        client_ports: impl IntoIterator<Item = u16>,
+    ) -> Self {
+        let recorded = self.all().iter().zip(client_ports).map(|(broker, port)| {
+            let mut profile = broker.profile().clone();
+            profile.client_id = client_id;
+            profile.on_loopback(port)
+        });
+        Self::Direct(recorded.collect())
+    }
+
     /// The same brokers, for requests to which the ACLs of `principal` apply.
     #[must_use]
     pub fn acting_as(mut self, principal: &Principal) -> Self {

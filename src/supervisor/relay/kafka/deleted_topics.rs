@@ -77,8 +77,8 @@ impl TopicCopy {
         {
             partition.topic = Arc::clone(&name);
         }
-        if traffic.changed_in_page.contains(topic) {
-            traffic.changed_in_page.insert(name.to_string());
+        if traffic.changed_manually.contains(topic) {
+            traffic.changed_manually.insert(name.to_string());
         }
         traffic
             .deleted_topics

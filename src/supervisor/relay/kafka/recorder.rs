@@ -217,15 +217,15 @@ impl TrafficRecorder {
     }
 
     /// Records a consumer group's offset commit. Skips it if the offset equals the group's previous one for that
-    /// partition, because auto commit repeats the offsets of idle partitions. A commit of the page is a reset.
+    /// partition, because auto commit repeats the offsets of idle partitions. A manual commit is a reset.
     pub(crate) fn record_commit(&mut self, commit: CommittedOffset) {
         let key = (commit.group.clone(), commit.partition.clone());
-        if self.traffic.is_page(commit.client) {
+        if self.traffic.is_manual(commit.client) {
             self.committed.remove(&key);
             self.record_offset_change(OffsetChange {
                 group: Some(commit.group),
                 partition: commit.partition,
-                offset: commit.offset,
+                offset: Some(commit.offset),
                 at: commit.at,
             });
         } else if self.bytes >= MAX_BYTES
@@ -295,11 +295,24 @@ impl TrafficRecorder {
         &self.traffic
     }
 
-    /// See [`Traffic::changed_in_page`].
-    pub(crate) fn record_change_in_page(&mut self, topic: &str) {
+    /// See [`Traffic::changed_manually`].
+    pub(crate) fn record_manual_change(&mut self, topic: &str) {
         self.record(topic.len(), |traffic| {
-            traffic.changed_in_page.insert(topic.to_owned());
+            traffic.changed_manually.insert(topic.to_owned());
         });
+    }
+
+    /// Records that a client has deleted a group with its offsets, by a request that arrived at this time.
+    pub(crate) fn record_group_deletion(&mut self, group: &str, at: Duration) {
+        self.committed.retain(|(owner, _), _| **owner != *group);
+        for partition in self.traffic.partitions_fetched_by(group) {
+            self.record_offset_change(OffsetChange {
+                group: Some(group.into()),
+                partition,
+                offset: None,
+                at,
+            });
+        }
     }
 
     /// Records that a client has deleted a topic.

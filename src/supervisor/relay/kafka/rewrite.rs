@@ -31,6 +31,7 @@ const DECODED: &[ApiKey] = &[
     ApiKey::EndTxn,
     ApiKey::DeleteTopics,
     ApiKey::DeleteRecords,
+    ApiKey::DeleteGroups,
 ];
 
 /// The most bytes of records in a fetch response; only its first batch may be larger. A relay holds a whole

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::PAGE_CLIENT_ID;
+use chronik_client::is_manual_client;
 use kafka_protocol::messages::{RequestKind, ResponseKind};
 
 use super::late_request::{self, LateRequest};
@@ -164,14 +164,14 @@ impl ClientConnection {
         recorder.activity.last_hit = Some(id);
     }
 
-    /// The browser page must not use up a fault that is meant for the application.
+    /// A manual change must not use up a fault that is meant for the application.
     fn is_hit_by(&self, fault: &ClientFault) -> bool {
         let is_node = fault
             .nodes
             .as_ref()
             .is_none_or(|nodes| nodes.contains(&self.route.node));
         is_node
-            && self.observer.client_id() != PAGE_CLIENT_ID
+            && !is_manual_client(self.observer.client_id())
             && fault
                 .client
                 .as_ref()

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse, RequestKind, TopicNa
 use super::denials::Sender;
 use super::error_response::Rejection;
 use super::recorder::SharedRecorder;
-use crate::api::traffic::{Client, FetchedRange, IncidentKind, Partition, Success};
+use crate::api::traffic::{Client, FetchedRange, IncidentKind, Partition, Success, Traffic};
 use crate::{FaultApi, FaultId, RequestFeature};
 
 /// The isolation level `read_committed` in a fetch.
@@ -53,6 +53,36 @@ fn batches(records: Option<&Bytes>) -> impl Iterator<Item = (BatchHeader, Bytes)
     Batches::new(records.cloned().unwrap_or_default())
         .flatten()
         .filter_map(|batch| Some((BatchHeader::parse(&batch).ok()?, batch)))
+}
+
+/// The topics whose records or committed offsets a request deletes or replaces.
+fn changed_topics(request: &RequestKind, traffic: &Traffic) -> Vec<String> {
+    match request {
+        RequestKind::OffsetCommit(reset) => reset
+            .topics
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect(),
+        RequestKind::DeleteRecords(deletion) => deletion
+            .topics
+            .iter()
+            .map(|topic| topic.name.to_string())
+            .collect(),
+        RequestKind::DeleteTopics(deletion) => deletion
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.name)
+            .chain(&deletion.topic_names)
+            .map(|name| name.to_string())
+            .collect(),
+        RequestKind::DeleteGroups(deletion) => deletion
+            .groups_names
+            .iter()
+            .flat_map(|group| traffic.partitions_fetched_by(group))
+            .map(|partition| partition.topic.to_string())
+            .collect(),
+        _ => Vec::new(),
+    }
 }
 
 impl ConnectionObserver {
@@ -116,7 +146,7 @@ impl ConnectionObserver {
                 self.recorder.lock().note_requested_topic(name);
             }
         }
-        self.note_changes_in_page(&body);
+        self.note_manual_changes(&body);
         match &body {
             RequestKind::Fetch(fetch) => self.note_positions(fetch),
             RequestKind::EndTxn(end) => {
@@ -157,24 +187,11 @@ impl ConnectionObserver {
     }
 
     /// The request counts, and not its response, because a change may be made although its response is lost.
-    fn note_changes_in_page(&self, request: &RequestKind) {
-        let topics: Vec<_> = match request {
-            RequestKind::OffsetCommit(reset) => {
-                reset.topics.iter().map(|topic| &topic.name).collect()
-            }
-            RequestKind::DeleteRecords(deletion) => {
-                deletion.topics.iter().map(|topic| &topic.name).collect()
-            }
-            RequestKind::DeleteTopics(deletion) => {
-                let named = deletion.topics.iter().flat_map(|topic| &topic.name);
-                named.chain(&deletion.topic_names).collect()
-            }
-            _ => return,
-        };
+    fn note_manual_changes(&self, request: &RequestKind) {
         let mut recorder = self.recorder.lock();
-        if recorder.traffic().is_page(self.client) {
-            for topic in topics {
-                recorder.record_change_in_page(topic);
+        if recorder.traffic().is_manual(self.client) {
+            for topic in changed_topics(request, recorder.traffic()) {
+                recorder.record_manual_change(&topic);
             }
         }
     }
@@ -196,7 +213,7 @@ impl ConnectionObserver {
     pub(super) fn note_success(&self, api: FaultApi, features: &[RequestFeature], node: NodeId) {
         let mut recorder = self.recorder.lock();
         let at = recorder.now();
-        if recorder.traffic().is_page(self.client) {
+        if recorder.traffic().is_manual(self.client) {
             return;
         }
         recorder.activity.steps.insert(api);

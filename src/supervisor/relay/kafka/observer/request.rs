@@ -4,8 +4,8 @@ use bytes::Bytes;
 use chronik_protocol::records::{BatchHeader, Records};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    DeleteRecordsResponse, EndTxnRequest, ListOffsetsResponse, OffsetFetchRequest, ProduceRequest,
-    RequestKind, ResponseKind,
+    DeleteGroupsResponse, DeleteRecordsResponse, EndTxnRequest, ListOffsetsResponse,
+    OffsetFetchRequest, ProduceRequest, RequestKind, ResponseKind,
 };
 use std::time::Duration;
 
@@ -114,6 +114,7 @@ impl ObservedRequest<'_> {
             }
             (_, ResponseKind::ListOffsets(response)) => self.listed_offsets(response),
             (_, ResponseKind::DeleteRecords(response)) => self.deleted_records(response),
+            (_, ResponseKind::DeleteGroups(response)) => self.deleted_groups(response),
             (Some(request), _) => self.committed(&request, &results),
             (None, _) => {}
         }
@@ -199,9 +200,18 @@ impl ObservedRequest<'_> {
                 recorder.record_offset_change(OffsetChange {
                     group: None,
                     partition: partition(&topic.name, result.partition_index),
-                    offset: result.low_watermark,
+                    offset: Some(result.low_watermark),
                     at: self.sent,
                 });
+            }
+        }
+    }
+
+    fn deleted_groups(&self, response: &DeleteGroupsResponse) {
+        let mut recorder = self.observer.recorder.lock();
+        for result in &response.results {
+            if result.error_code == 0 {
+                recorder.record_group_deletion(&result.group_id, self.sent);
             }
         }
     }
@@ -244,7 +254,7 @@ impl ObservedRequest<'_> {
             result,
         };
         let is_written = batch.acked_offset().is_some() || acks == 0;
-        if is_written && !recorder.traffic().is_page(batch.client) {
+        if is_written && !recorder.traffic().is_manual(batch.client) {
             recorder.count_records(&batch.partition, batch.records.into());
         }
         recorder.record(size_of_val(batch.unacked_hashes()), |traffic| {

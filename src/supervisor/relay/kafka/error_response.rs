@@ -229,7 +229,10 @@ pub(super) fn fail_response(
     let code = error.code;
     match response {
         _ if error.is_executed => fail_write(response, filter, code),
-        ResponseKind::Fetch(fetch) => fail_fetch(fetch, filter, code),
+        // The node has served this fetch, so its session exists. An error for the whole response waits for the next request.
+        ResponseKind::Fetch(fetch) if error.place != ErrorPlace::Response => {
+            fail_fetch(fetch, filter, code)
+        }
         ResponseKind::Metadata(metadata) => fail_metadata(metadata, filter, error),
         ResponseKind::OffsetFetch(offsets) => fail_offset_fetch(offsets, version, error),
         ResponseKind::FindCoordinator(found) => fail_find_coordinator(found, code),
@@ -414,4 +417,29 @@ fn fail_find_coordinator(response: &mut FindCoordinatorResponse, code: i16) -> b
         coordinator.port = -1;
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+
+    use super::*;
+    use crate::api::{FaultApi, KafkaError};
+
+    /// At an unexpected error of one partition, the Java consumer drops the records that it has for the others.
+    #[test]
+    fn a_fetch_that_began_before_the_fault_gets_only_the_errors_of_partitions() {
+        let topic =
+            FetchableTopicResponse::default().with_partitions(vec![PartitionData::default()]);
+        let served = FetchResponse::default().with_responses(vec![topic]);
+        let filter = RequestFilter::all(FaultApi::Fetch);
+        for error in KafkaError::all_of(FaultApi::Fetch) {
+            let mut response = served.clone().into();
+            assert_eq!(
+                fail_response(&mut response, 12, &filter, error.injected),
+                error.injected.place == ErrorPlace::Partition,
+                "{error}"
+            );
+        }
+    }
 }

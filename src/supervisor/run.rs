@@ -118,9 +118,9 @@ pub(crate) async fn run(
         .then(|| Relays::start(&prepared.spec.ports, &prepared.spec.engine))
         .transpose()
         .map_err(system("start the relays"))?;
-    let clients = ClientRelays::start(&prepared.spec).map_err(system("start the relays"))?;
     let spec = prepared.spec.clone();
     let dir = prepared.claimed.dir().clone();
+    let clients = ClientRelays::start(&spec, &dir).map_err(system("start the relays"))?;
     let supervisor = Supervisor::new(
         prepared,
         (relays, clients),

@@ -1,6 +1,5 @@
 //! Finds the input and the output records of a rule by their ids.
 
-use std::collections::HashSet;
 use std::fmt;
 
 use chronik_supervisor::traffic::Partition;
@@ -59,9 +58,6 @@ pub(crate) struct Occurrence<'a> {
     pub offset: i64,
 }
 
-/// Names batches by their partitions and base offsets.
-type BatchOffsets<'a> = HashSet<(&'a Partition, i64)>;
-
 type OccurrencesById<'a> = IndexMap<RecordId<'a>, Vec<Occurrence<'a>>>;
 
 /// The ids on one side of a rule, in the order of partitions and offsets.
@@ -76,16 +72,11 @@ pub(crate) struct Occurrences<'a> {
 }
 
 impl<'a> Occurrences<'a> {
-    /// A record that a user has typed into the browser page is an input like any other, but no output of the application.
-    fn of_outputs(sides: &[Side], recording: &'a Recording) -> Self {
-        Self::new(sides, &recording.topics, &batches_of_page(recording))
-    }
-
-    fn new(sides: &[Side], topics: &'a Topics, excluded: &BatchOffsets<'_>) -> Self {
+    fn new(sides: &[Side], topics: &'a Topics) -> Self {
         let mut all = Self::default();
         for side in sides {
             for partition in topics.logs.keys() {
-                all.add_log(side, partition, topics, excluded);
+                all.add_log(side, partition, topics);
             }
             let lines = topics
                 .listings
@@ -111,22 +102,13 @@ impl<'a> Occurrences<'a> {
         all
     }
 
-    fn add_log(
-        &mut self,
-        side: &Side,
-        partition: &'a Partition,
-        topics: &'a Topics,
-        excluded: &BatchOffsets<'_>,
-    ) {
+    fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
         let log = &topics.logs[partition];
         let Some(index) = log.sides.iter().position(|own| own == side) else {
             return;
         };
         self.lacks_records |= !log.is_complete;
         for batch in &log.batches {
-            if excluded.contains(&(partition, batch.offset)) {
-                continue;
-            }
             let by_id = match batch.state {
                 BatchState::Committed => &mut self.committed,
                 BatchState::Open => &mut self.open,
@@ -154,30 +136,6 @@ impl<'a> Occurrences<'a> {
     }
 }
 
-/// The stored batches that the browser page has written. One that got no ack is recognized by its records.
-fn batches_of_page(
-    Recording {
-        traffic, topics, ..
-    }: &Recording,
-) -> BatchOffsets<'_> {
-    let mut offsets = BatchOffsets::new();
-    for sent in traffic
-        .batches
-        .iter()
-        .filter(|sent| traffic.is_manual(sent.client))
-    {
-        let copy = || {
-            let stored = &topics.logs.get(&sent.partition)?.batches;
-            stored
-                .iter()
-                .find(|stored| stored.digests == sent.unacked_hashes())
-        };
-        let offset = sent.acked_offset().or_else(|| Some(copy()?.offset));
-        offsets.extend(offset.map(|offset| (&sent.partition, offset)));
-    }
-    offsets
-}
-
 impl<'a> Matching<'a> {
     /// Prepares to check an `--expect` rule against `recording`. Indexes the application's input and output records by
     /// the id that links them, such as the record key.
@@ -185,12 +143,11 @@ impl<'a> Matching<'a> {
         let Recording {
             traffic, topics, ..
         } = recording;
-        let mut inputs =
-            Occurrences::new(std::slice::from_ref(&rule.input), topics, &HashSet::new());
+        let mut inputs = Occurrences::new(std::slice::from_ref(&rule.input), topics);
         // The numbers in the store of an amount are no ids.
         let mut outputs = Occurrences::default();
         if rule.amount.is_none() {
-            outputs = Occurrences::of_outputs(&rule.outputs, recording);
+            outputs = Occurrences::new(&rule.outputs, topics);
             if topics.shared_ids.contains(&rule.input) {
                 for events in inputs.committed.values_mut() {
                     events.drain(..events.len() - 1);
@@ -220,7 +177,7 @@ impl<'a> Matching<'a> {
     /// The outputs of the rule that no input has reached.
     pub(crate) fn unused_outputs(&self) -> impl Iterator<Item = &Side> {
         self.rule.outputs.iter().filter(|side| {
-            let own = Occurrences::of_outputs(std::slice::from_ref(side), self.recording);
+            let own = Occurrences::new(std::slice::from_ref(side), &self.recording.topics);
             self.rule.amount.is_none()
                 && own
                     .committed

@@ -94,7 +94,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// Compares an application's output records with its input records. Returns the problems found, such as missing,
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
-    if manual_changes::changed_topic(matching).is_some() {
+    if manual_changes::find(matching).is_some() {
         return vec![RuleProblem::Undecided(Doubt::ManualChange)];
     }
     if matching.rule.amount.is_some() {

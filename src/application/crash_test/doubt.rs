@@ -107,7 +107,7 @@ pub fn may_reject_long_ids(report: &ApplicationReport) -> bool {
         .flat_map(|result| &result.rounds)
         .any(|result| !result.round.has_fault() && result.status.ends_the_test());
     has_failed_first_round
-        && report.recording.traffic.changed_manually.is_empty()
+        && report.recording.traffic.manual_changes.is_empty()
         && report
             .rules
             .iter()

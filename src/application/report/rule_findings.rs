@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_model::millis;
-use chronik_supervisor::traffic::{IncidentKind, Traffic};
+use chronik_supervisor::traffic::{IncidentKind, ManualChange, Traffic};
 use chronik_supervisor::{Fault, ServiceFault};
 
 use super::STUCK_ADVICE;
@@ -401,6 +401,16 @@ fn advice(repair: Repair) -> &'static str {
     }
 }
 
+fn describe_change(change: &ManualChange) -> String {
+    match change {
+        ManualChange::Produce(topic) => format!("produce to {topic} in the browser page"),
+        ManualChange::EmptyTopic(topic) => format!("empty the topic {topic}"),
+        ManualChange::DeleteTopic(topic) => format!("delete the topic {topic}"),
+        ManualChange::ResetGroup(group) => format!("reset the group {group:?}"),
+        ManualChange::DeleteGroup(group) => format!("delete the group {group:?}"),
+    }
+}
+
 fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
     let input = &matching.rule.input;
     let output = matching.rule.output_text();
@@ -418,8 +428,8 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
             "retention, compaction or a deletion has removed records before the check".into()
         }
         Doubt::ManualChange => format!(
-            "the records or committed offsets of {} were changed in the browser page, or with a `group` or `topic` command, so the result may not be the application's own",
-            manual_changes::changed_topic(matching).unwrap_or("a topic")
+            "a user has asked to {}, so the result may not be the application's own; test again without that change, or run `chronik-dev reset` first if the cluster is a stored one",
+            manual_changes::find(matching).map_or_else(String::new, describe_change)
         ),
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"

@@ -31,10 +31,8 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
     pub offset_changes: Vec<OffsetChange>,
-    /// The topics that a user has asked to empty or delete, in the browser page or with a command. Also the topics of a
-    /// group that the user has asked to reset or delete.
-    #[serde(default)]
-    pub changed_manually: BTreeSet<String>,
+    /// Since the last `reset`, also from before the start of the cluster.
+    pub manual_changes: BTreeSet<ManualChange>,
     pub resumptions: Vec<Resumption>,
     /// In the order of their results.
     #[serde(default)]
@@ -189,6 +187,17 @@ pub struct CommittedOffset {
     pub at: Duration,
 }
 
+/// A request of the browser page or of a command, with the name of its topic or group. It counts even if it has failed,
+/// because a change may be made although its response is lost.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ManualChange {
+    Produce(String),
+    EmptyTopic(String),
+    DeleteTopic(String),
+    ResetGroup(String),
+    DeleteGroup(String),
+}
+
 /// A request that changes where consumers continue, and that is not their own commit: a DeleteRecords, a DeleteGroups,
 /// or the manual reset of a group.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -320,12 +329,6 @@ impl Traffic {
         self.fetches
             .iter()
             .filter(move |fetch| self.clients[fetch.client].groups.contains(group))
-    }
-
-    pub fn partitions_fetched_by(&self, group: &str) -> BTreeSet<Partition> {
-        self.fetches_of(group)
-            .map(|fetch| fetch.partition.clone())
-            .collect()
     }
 
     /// Discards the requests from before this time. The clients and the faults stay.

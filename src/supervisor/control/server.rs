@@ -209,12 +209,7 @@ impl Client {
             Request::Command(command) => Ok(json!(context.command(command).await?)),
             Request::WaitReady { timeout } => Ok(json!(context.wait_ready(timeout).await?)),
             Request::Activity => Ok(json!(context.traffic()?.lock().activity())),
-            Request::ClearTraffic => {
-                if let Some(traffic) = &context.traffic {
-                    traffic.lock().clear();
-                }
-                Ok(Value::Null)
-            }
+            Request::ClearTraffic => Ok(json!(context.clear_traffic().await?)),
             Request::Traffic => Ok(json!(context.write_traffic().await?)),
             Request::Inject { faults, lasting } => {
                 Ok(json!(injector::inject(context, faults, lasting).await?))
@@ -258,6 +253,20 @@ impl ControlContext {
     fn traffic(&self) -> Result<&SharedRecorder, ControlError> {
         let traffic = self.traffic.as_ref();
         traffic.ok_or_else(|| no_client_links(&self.status.borrow().cluster))
+    }
+
+    async fn clear_traffic(&self) -> Result<(), ControlError> {
+        if let Some(traffic) = &self.traffic {
+            traffic.lock().clear();
+        }
+        let dir = self.dir.clone();
+        let cleared = tokio::task::spawn_blocking(move || dir.clear_manual_changes()).await;
+        cleared
+            .map_err(|_| Self::shutdown_error())?
+            .map_err(|error| {
+                let message = format!("cannot delete the list of manual changes: {error}");
+                ControlError::new(ControlErrorCode::Precondition, message)
+            })
     }
 
     async fn write_traffic(&self) -> Result<String, ControlError> {

@@ -17,8 +17,8 @@ use tokio::task::spawn_blocking;
 
 use super::user_dirs::UserDirs;
 use super::{
-    CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MARKER, NODE_LOG, SPEC, create_private,
-    io_error, link, read_identity,
+    CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MANUAL_CHANGES, MARKER, NODE_LOG,
+    PROJECT, SECURITY, SPEC, create_private, io_error, link, read_identity,
 };
 use crate::api::{ClusterName, DataLocation};
 
@@ -167,7 +167,16 @@ fn is_state_file(entry: &Path) -> bool {
         ["", ".new", ".copy", ".copy.new"].contains(&suffix)
             || suffix.trim_end_matches(char::is_numeric) == ".bad"
     });
-    is_spec || [FORMED, CONTROL, KEEP_LOGS, super::PROJECT, super::SECURITY].contains(&&*name)
+    is_spec
+        || [
+            FORMED,
+            CONTROL,
+            KEEP_LOGS,
+            MANUAL_CHANGES,
+            PROJECT,
+            SECURITY,
+        ]
+        .contains(&&*name)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

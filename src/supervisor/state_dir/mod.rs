@@ -6,6 +6,7 @@
 //! CLUSTER/formed           exists if the cluster has been ready once
 //! CLUSTER/control          the path of the supervisor's control socket
 //! CLUSTER/keep-logs        exists if the logs of an ephemeral cluster stay when it is removed
+//! CLUSTER/manual-changes   what a user has changed by hand since the last `reset`
 //! CLUSTER/node-1/          node.json (NodeSpec with a checksum), node.log, data/
 //! ```
 //! Directories have mode 0700, files 0600. `cluster.json` and its copy are written under a
@@ -19,6 +20,7 @@ pub(crate) mod forwarder_dir;
 mod identity;
 mod link;
 pub(crate) mod log_rotation;
+mod manual_changes;
 pub(crate) mod panic_log;
 pub(crate) mod project_state;
 #[cfg(test)]
@@ -47,6 +49,7 @@ const PROJECT: &str = "chronik-project";
 const SECURITY: &str = "chronik-security";
 const CONTROL: &str = "control";
 const KEEP_LOGS: &str = "keep-logs";
+const MANUAL_CHANGES: &str = "manual-changes";
 const NODE_LOG: &str = "node.log";
 
 /// Why a cluster's directory cannot be used.

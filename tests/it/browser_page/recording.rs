@@ -70,17 +70,21 @@ fn the_outputs_of_a_rule_do_not_count_as_lost_after_their_topic_was_deleted() {
 }
 
 #[test]
-fn a_record_that_the_page_has_written_is_no_output_of_a_rule() {
+fn a_record_that_the_page_has_written_is_an_input_of_a_rule_but_no_output() {
     let page = Page::start_recorded();
-    page.user.script(
-        "chronik-dev topic create carts; \
-         echo '{\"key\": \"1\", \"value\": 1}' | chronik-dev produce carts --format json; \
-         chronik-dev consume carts --group shop --from-beginning --max 1",
-    );
     let typed = page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#);
     assert_eq!(typed.status, 200);
-    let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> orders'";
-    page.user.expect(verdict, 1, "FAIL");
+    page.user.script(
+        "chronik-dev topic create carts; echo 1:a | chronik-dev produce carts -K :; \
+         for topic in carts orders; do chronik-dev consume $topic --group shop --from-beginning --max 1; done",
+    );
+    let verdict = |rule| format!("chronik-dev verdict --settle 100ms --expect '{rule}'");
+    page.user.expect(&verdict("orders -> carts"), 0, "PASS");
+    page.user.expect(
+        &verdict("carts -> orders"),
+        7,
+        "produce to orders in the browser page",
+    );
 }
 
 #[test]
@@ -111,7 +115,7 @@ fn a_group_is_not_blamed_for_the_records_that_a_manual_change_has_made_it_skip()
 }
 
 #[test]
-fn a_manual_change_leaves_a_rule_undecided_if_the_application_uses_the_topic() {
+fn a_manual_change_leaves_a_rule_undecided_until_the_next_reset() {
     let page = Page::start_recorded();
     let verdict = "chronik-dev verdict --settle 100ms --expect 'carts -> mails'";
     // `orders` lies between two services.
@@ -121,27 +125,41 @@ fn a_manual_change_leaves_a_rule_undecided_if_the_application_uses_the_topic() {
              for topic in carts orders; do chronik-dev consume $topic --group shop --from-beginning --max 1; done"
         ))
     };
-    let changes: [&dyn Fn(); 8] = [
-        &|| page.change(&json!({ "action": "reset_group", "group": "shop", "to": "earliest" })),
-        &|| page.change_orders("empty_topic"),
-        &|| page.change_orders("delete_topic"),
-        &|| drop(page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#)),
-        &|| page.run("group reset shop --to start"),
-        &|| page.run("group delete shop"),
-        &|| page.run("topic truncate orders"),
-        &|| page.run("topic delete orders"),
+    let changes: [(&str, &dyn Fn()); 8] = [
+        ("reset the group", &|| {
+            page.change(&json!({ "action": "reset_group", "group": "shop", "to": "earliest" }));
+        }),
+        ("empty the topic", &|| page.change_orders("empty_topic")),
+        ("delete the topic", &|| page.change_orders("delete_topic")),
+        ("produce to orders", &|| {
+            page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#);
+        }),
+        ("reset the group", &|| {
+            page.run("group reset shop --to start")
+        }),
+        ("delete the group", &|| page.run("group delete shop")),
+        ("empty the topic", &|| page.run("topic truncate orders")),
+        ("delete the topic", &|| page.run("topic delete orders")),
     ];
-    for (key, change) in changes.iter().enumerate() {
+    let start_over = |key| {
         page.user.script(
-            "chronik-dev reset; for topic in carts mails other; do chronik-dev topic create $topic; done",
+            "chronik-dev reset; for topic in carts mails; do chronik-dev topic create $topic; done",
         );
         copy(key);
-        page.change(&json!({ "action": "empty_topic", "topic": "other" }));
+    };
+    for (key, (reason, change)) in changes.iter().enumerate() {
+        start_over(key);
         page.user.expect(verdict, 0, "PASS");
         change();
-        page.user
-            .expect(verdict, 7, "were changed in the browser page");
+        page.user.expect(verdict, 7, reason);
     }
+    let restart = "chronik-dev down; chronik-dev up -d --client-links";
+    page.user.script(restart);
+    page.user.expect(verdict, 7, "delete the topic orders");
+    start_over(0);
+    page.user.script(restart);
+    copy(1);
+    page.user.expect(verdict, 0, "PASS");
 }
 
 #[test]

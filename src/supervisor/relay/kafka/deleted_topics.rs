@@ -77,9 +77,6 @@ impl TopicCopy {
         {
             partition.topic = Arc::clone(&name);
         }
-        if traffic.changed_manually.contains(topic) {
-            traffic.changed_manually.insert(name.to_string());
-        }
         traffic
             .deleted_topics
             .extend([topic.to_owned(), name.to_string()]);

@@ -11,6 +11,7 @@
 //!              bootstrap    passes a connection to the cluster's port on to a running node
 //!              gateway      passes the connections from a compose network on to the relays
 //!              deleted_topics  copies the logs of a topic before its deletion
+//!              manual_changes  stores what a user changes in the page or with a command
 //! ```
 
 mod bootstrap;
@@ -20,6 +21,7 @@ mod denials;
 mod error_response;
 mod error_state;
 mod gateway;
+mod manual_changes;
 mod observer;
 pub(crate) mod recorder;
 mod result_codes;
@@ -54,6 +56,7 @@ use self::gateway::Gateway;
 use self::topic_names::TopicNames;
 use super::runtime::RelayRuntime;
 use crate::api::{ClientFault, ControlError, ControlErrorCode, FaultId, Problem};
+use crate::state_dir::ClusterDir;
 
 #[derive(Debug)]
 pub(crate) struct ClientRelays {
@@ -65,6 +68,7 @@ pub(crate) struct ClientRelays {
     late_requests: LateRequests,
     topic_names: TopicNames,
     recorder: SharedRecorder,
+    dir: ClusterDir,
     /// The relays of the nodes that have a process.
     open: BTreeMap<NodeId, JoinSet<()>>,
     /// The bootstrap port on loopback, unless it is among the ports of `listeners`.
@@ -96,8 +100,8 @@ pub(crate) fn no_client_links(cluster: &str) -> ControlError {
 
 impl ClientRelays {
     /// Starts the thread for the relays between clients and nodes; [`Self::listen`] opens their ports. Fails if the thread
-    /// or the gateway cannot start.
-    pub(crate) fn start(spec: &ClusterSpec) -> io::Result<Self> {
+    /// or the gateway cannot start, or if the manual changes in `dir` cannot be read.
+    pub(crate) fn start(spec: &ClusterSpec, dir: &ClusterDir) -> io::Result<Self> {
         let listeners: Vec<_> = spec
             .client_links
             .iter()
@@ -123,6 +127,7 @@ impl ClientRelays {
                 .client_links
                 .as_ref()
                 .map_or_else(SharedRecorder::disabled, |_| SharedRecorder::new()),
+            dir: dir.clone(),
             open: BTreeMap::new(),
             direct_bootstrap_port: spec
                 .ports
@@ -133,6 +138,9 @@ impl ClientRelays {
             gateways: JoinSet::new(),
             runtime: RelayRuntime::open("client-relays")?,
         };
+        for change in dir.manual_changes()? {
+            relays.recorder.lock().record_manual_change(change);
+        }
         relays.open_gateway(spec)?;
         Ok(relays)
     }
@@ -213,6 +221,7 @@ impl ClientRelays {
             late_requests: self.late_requests.clone(),
             topic_names: self.topic_names.clone(),
             recorder: self.recorder(),
+            dir: self.dir.clone(),
         }
     }
 

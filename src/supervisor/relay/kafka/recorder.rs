@@ -1,6 +1,6 @@
 //! Collects the [`Traffic`] of all connections, in limited memory.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use super::resumptions::{GroupOffset, ResumptionTracker};
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    OffsetChange, Partition, Traffic, TransactionEnd,
+    ManualChange, OffsetChange, Partition, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -113,6 +113,11 @@ impl TrafficRecorder {
         self.resumptions = ResumptionTracker::default();
         self.fetched.clear();
         self.committed.clear();
+    }
+
+    /// Returns whether the change is new.
+    pub(super) fn record_manual_change(&mut self, change: ManualChange) -> bool {
+        self.bytes < MAX_BYTES && self.traffic.manual_changes.insert(change)
     }
 
     /// Adds a request that a node has refused, unless the recording has the same refusal already.
@@ -295,17 +300,12 @@ impl TrafficRecorder {
         &self.traffic
     }
 
-    /// See [`Traffic::changed_manually`].
-    pub(crate) fn record_manual_change(&mut self, topic: &str) {
-        self.record(topic.len(), |traffic| {
-            traffic.changed_manually.insert(topic.to_owned());
-        });
-    }
-
     /// Records that a client has deleted a group with its offsets, by a request that arrived at this time.
     pub(crate) fn record_group_deletion(&mut self, group: &str, at: Duration) {
         self.committed.retain(|(owner, _), _| **owner != *group);
-        for partition in self.traffic.partitions_fetched_by(group) {
+        let fetches = self.traffic.fetches_of(group);
+        let partitions: BTreeSet<_> = fetches.map(|fetch| fetch.partition.clone()).collect();
+        for partition in partitions {
             self.record_offset_change(OffsetChange {
                 group: Some(group.into()),
                 partition,

@@ -12,9 +12,9 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use chronik_client::BrokerAddress;
 use chronik_client::relay_header::{RelayAdmission, RelayHeader};
 use chronik_client::tls::{Stream, Transport};
+use chronik_client::{BrokerAddress, is_manual_client};
 use chronik_model::acl::Principal;
 use chronik_model::defaults::{CONNECTION_IDLE, FIRST_FRAME_DEADLINE};
 use chronik_model::security::Secret;
@@ -31,14 +31,14 @@ use self::faults::RequestStep;
 use self::frame_reader::FrameReader;
 pub(super) use self::late_request::LateRequests;
 use self::late_request::{LateDelivery, LateRequest};
-use super::deleted_topics;
 use super::error_response::{self, Rejection};
 use super::observer::{ConnectionObserver, FetchPositions, ObservedRequest};
 use super::recorder::SharedRecorder;
 use super::result_codes::result_codes;
-use super::rewrite;
 use super::topic_names::TopicNames;
+use super::{deleted_topics, manual_changes, rewrite};
 use crate::api::{ClientEffect, ClientFault, FaultId};
+use crate::state_dir::ClusterDir;
 
 /// The first byte of a TLS handshake. A Kafka frame that began with it would have 369 MB.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -62,6 +62,7 @@ pub(super) struct ClientRoute {
     pub late_requests: LateRequests,
     pub topic_names: TopicNames,
     pub recorder: SharedRecorder,
+    pub dir: ClusterDir,
 }
 
 #[derive(Debug, Clone)]
@@ -270,9 +271,7 @@ impl ClientConnection {
                     drop(self.observer.record_request(body));
                     return Ok(Some(late));
                 }
-                if let RequestKind::DeleteTopics(request) = &body {
-                    deleted_topics::copy(request, &self.route.brokers, &self.route.recorder).await;
-                }
+                self.record_before_change(&body).await;
                 let is_limited = rewrite::limit_fetch(&mut body);
                 needs_response = !matches!(&body, RequestKind::Produce(it) if it.acks == 0);
                 let rejection = self
@@ -315,6 +314,17 @@ impl ClientConnection {
         }
         self.observer.record_client_close();
         Ok(None)
+    }
+
+    /// Records what a verdict must know about a request before a node executes it.
+    async fn record_before_change(&self, request: &RequestKind) {
+        let route = &self.route;
+        if is_manual_client(self.observer.client_id()) {
+            manual_changes::record(request, &route.recorder, &route.dir).await;
+        }
+        if let RequestKind::DeleteTopics(deletion) = request {
+            deleted_topics::copy(deletion, &route.brokers, &route.recorder).await;
+        }
     }
 
     fn encode(&self, api: ApiKey, head: RequestHead, body: &RequestKind) -> io::Result<Bytes> {

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse, RequestKind, TopicNa
 use super::denials::Sender;
 use super::error_response::Rejection;
 use super::recorder::SharedRecorder;
-use crate::api::traffic::{Client, FetchedRange, IncidentKind, Partition, Success, Traffic};
+use crate::api::traffic::{Client, FetchedRange, IncidentKind, Partition, Success};
 use crate::{FaultApi, FaultId, RequestFeature};
 
 /// The isolation level `read_committed` in a fetch.
@@ -53,36 +53,6 @@ fn batches(records: Option<&Bytes>) -> impl Iterator<Item = (BatchHeader, Bytes)
     Batches::new(records.cloned().unwrap_or_default())
         .flatten()
         .filter_map(|batch| Some((BatchHeader::parse(&batch).ok()?, batch)))
-}
-
-/// The topics whose records or committed offsets a request deletes or replaces.
-fn changed_topics(request: &RequestKind, traffic: &Traffic) -> Vec<String> {
-    match request {
-        RequestKind::OffsetCommit(reset) => reset
-            .topics
-            .iter()
-            .map(|topic| topic.name.to_string())
-            .collect(),
-        RequestKind::DeleteRecords(deletion) => deletion
-            .topics
-            .iter()
-            .map(|topic| topic.name.to_string())
-            .collect(),
-        RequestKind::DeleteTopics(deletion) => deletion
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.name)
-            .chain(&deletion.topic_names)
-            .map(|name| name.to_string())
-            .collect(),
-        RequestKind::DeleteGroups(deletion) => deletion
-            .groups_names
-            .iter()
-            .flat_map(|group| traffic.partitions_fetched_by(group))
-            .map(|partition| partition.topic.to_string())
-            .collect(),
-        _ => Vec::new(),
-    }
 }
 
 impl ConnectionObserver {
@@ -146,7 +116,6 @@ impl ConnectionObserver {
                 self.recorder.lock().note_requested_topic(name);
             }
         }
-        self.note_manual_changes(&body);
         match &body {
             RequestKind::Fetch(fetch) => self.note_positions(fetch),
             RequestKind::EndTxn(end) => {
@@ -183,16 +152,6 @@ impl ConnectionObserver {
             body: Some(body),
             idle_since: Duration::from_micros(self.last_frame_us.load(Ordering::Relaxed)),
             sent,
-        }
-    }
-
-    /// The request counts, and not its response, because a change may be made although its response is lost.
-    fn note_manual_changes(&self, request: &RequestKind) {
-        let mut recorder = self.recorder.lock();
-        if recorder.traffic().is_manual(self.client) {
-            for topic in changed_topics(request, recorder.traffic()) {
-                recorder.record_manual_change(&topic);
-            }
         }
     }
 

@@ -7,7 +7,7 @@ mod provocation;
 
 use chronik_supervisor::{FaultApi, FaultId, KafkaError};
 
-use self::provocation::{Provocation, fail_first_of_queue};
+use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
 use super::shared::ATTEMPTS;
 use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
@@ -44,7 +44,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
     end_with(worst)
 }
 
-/// Restarts the service without an error, if that shows something that the sweep needs to know: whether the service sends
+/// Provokes the request without an error, if that shows something that the sweep needs to know: whether the service sends
 /// this request at all, or where it resumes after a successful OffsetFetch.
 async fn prepare(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     if step == FaultApi::LeaveGroup && !harness.has_step(step) {
@@ -52,6 +52,10 @@ async fn prepare(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     }
     if step == FaultApi::OffsetFetch || !harness.has_step(step) {
         harness.kill_and_restart().await?;
+        harness.catch_up().await?;
+    }
+    if step == FaultApi::OffsetForLeaderEpoch && !harness.has_step(step) {
+        change_leader(harness, |harness| harness.has_step(step)).await?;
         harness.catch_up().await?;
     }
     Ok(())

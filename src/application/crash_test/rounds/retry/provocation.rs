@@ -85,7 +85,10 @@ impl Provocation {
                 harness.spawn().await?;
             }
             Self::Reconnect => at_reconnect(harness, errors, fault).await?,
-            Self::LeaderChange => at_leader_change(harness, errors, fault).await?,
+            Self::LeaderChange => {
+                *fault = Some(inject(harness, errors, None).await?);
+                change_leader(harness, |harness| has_been_used(harness, *fault)).await?;
+            }
         }
         harness.catch_up().await
     }
@@ -214,22 +217,19 @@ async fn at_reconnect(
     Ok(())
 }
 
-async fn at_leader_change(
+/// Stops the leader of an input gracefully, and starts it again when `has_reacted` is true, or after [`LOOKUP_TIMEOUT`].
+pub(super) async fn change_leader(
     harness: &mut Harness<'_>,
-    errors: &ErrorSequence,
-    fault: &mut Option<FaultId>,
+    has_reacted: impl Fn(&Harness<'_>) -> bool,
 ) -> Outcome {
     let Some(leader) = used_leaders(harness, None).await?.pop() else {
         return Ok(());
     };
-    *fault = Some(inject(harness, errors, None).await?);
     let stop = harness
         .inject(Fault::Process(leader, ProcessFault::Stop))
         .await?;
     harness
-        .wait(Load::Steady, LOOKUP_TIMEOUT, |harness| {
-            has_been_used(harness, *fault)
-        })
+        .wait(Load::Steady, LOOKUP_TIMEOUT, has_reacted)
         .await?;
     Ok(harness.environment().heal(HealScope::One(stop)).await?)
 }

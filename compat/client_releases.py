@@ -80,8 +80,8 @@ SEQUENCE_RESET = Defect("loses records after stale Metadata", f"{LIBRDKAFKA}/pul
 EMPTY_ABORT = Defect(
     "mishandles an empty aborted transaction", f"{LIBRDKAFKA}/commit/140eb1169", "abort", "aborted-input"
 )
-NO_SEQUENCE = Defect(
-    "gives buffered records no sequence number", "https://github.com/IBM/sarama/pull/3362", "/33(62|54)"
+REPEATED_SEQUENCE = Defect(
+    "repeats sequence numbers after an error", "https://github.com/IBM/sarama/pull/3362", "/3362"
 )
 IGNORED_ERROR = Defect(
     "takes an error of OffsetFetch for no offset", f"{OUR_REPORTS}/aiokafka_offset_fetch.md", "OffsetFetch"
@@ -139,8 +139,8 @@ PAIRS = [
     Release(OLD_CONFLUENT, "1.9.2", False, (), (OFFSET_FETCH_STALL,)),
     Release(OLDEST_CONFLUENT, "1.6.1", True, (EMPTY_ABORT,), (OFFSET_FETCH_STALL, SEQUENCE_RESET)),
     Release(OLDEST_CONFLUENT, "1.7.0", True, (), (OFFSET_FETCH_STALL, SEQUENCE_RESET)),
-    Release(SARAMA, "1.45.2", False, (NO_SEQUENCE,)),
-    Release(SARAMA, "1.46.3", False),
+    Release(SARAMA, "1.45.2", False, (REPEATED_SEQUENCE,)),
+    Release(SARAMA, "1.61.1", False),
     Release(AIOKAFKA, "0.12.0", True, (DEAD_COORDINATOR,)),
     Release(AIOKAFKA, "0.13.0", True, (), (IGNORED_ERROR,)),
     Release(OLD_AIOKAFKA, "0.7.2", False, (LONE_MARKER,)),

@@ -6,6 +6,7 @@ import (
 	"log"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/IBM/sarama"
 )
@@ -79,10 +80,17 @@ func (service *billing) readResults() {
 		select {
 		case invoice := <-service.producer.Successes():
 			close(invoice.Metadata.(chan struct{}))
-		case err := <-service.producer.Errors():
-			log.Fatal(err)
+		case failure := <-service.producer.Errors():
+			log.Print(failure)
+			go service.sendAgain(failure.Msg)
 		}
 	}
+}
+
+// sarama gives up after three retries, which take less than a second.
+func (service *billing) sendAgain(failed *sarama.ProducerMessage) {
+	time.Sleep(time.Second)
+	service.producer.Input() <- &sarama.ProducerMessage{Topic: failed.Topic, Key: failed.Key, Value: failed.Value, Metadata: failed.Metadata}
 }
 
 func check(err error) {

@@ -114,20 +114,22 @@ impl<'a> ClientTraffic<'a> {
             && ends.all(|end| end < since)
     }
 
-    /// The time of the kill of the node that has last served this kind of request, if the client has stalled since.
-    fn stall_after_kill(&self, api: FaultApi) -> Option<Duration> {
+    /// The time at which the node that has last served this kind of request was killed or stopped, if the client has
+    /// stalled since. A node that stops may serve some more requests.
+    fn stall_after_node_exit(&self, api: FaultApi) -> Option<Duration> {
         let success = self.client().last_success.get(&api)?;
-        let kill = self.traffic().faults.iter().find(|period| {
-            period.began > success.at
-                && period.fault == Fault::Process(success.node, ProcessFault::Kill)
+        let exits =
+            [ProcessFault::Kill, ProcessFault::Stop].map(|how| Fault::Process(success.node, how));
+        let exit = self.traffic().faults.iter().find(|period| {
+            exits.contains(&period.fault) && period.ended.is_none_or(|ended| ended > success.at)
         })?;
-        let silence = kill.began.saturating_sub(success.at) + KAFKA_OUTAGE + RECONNECT_TIMEOUT;
-        self.is_stalled(success.at, silence).then_some(kill.began)
+        let silence = exit.began.saturating_sub(success.at) + KAFKA_OUTAGE + RECONNECT_TIMEOUT;
+        self.is_stalled(success.at, silence).then_some(exit.began)
     }
 
-    fn stall_after_coordinator_kill(&self) -> Option<Duration> {
-        self.stall_after_kill(FaultApi::EndTxn)
-            .or_else(|| self.stall_after_kill(FaultApi::TxnOffsetCommit))
+    fn stall_after_coordinator_exit(&self) -> Option<Duration> {
+        self.stall_after_node_exit(FaultApi::EndTxn)
+            .or_else(|| self.stall_after_node_exit(FaultApi::TxnOffsetCommit))
     }
 
     /// The batches with the sequence number of an earlier batch that had other records.
@@ -183,30 +185,30 @@ pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<Sighting>
 }
 
 pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
-    let kill = own.stall_after_coordinator_kill()?;
-    (!own.has_succeeded_since(FaultApi::FindCoordinator, kill)).then(|| {
+    let exit = own.stall_after_coordinator_exit()?;
+    (!own.has_succeeded_since(FaultApi::FindCoordinator, exit)).then(|| {
         Sighting::new(
-            kill,
-            "its coordinator was killed, and it has not asked for another one since",
+            exit,
+            "its coordinator went down, and it has not asked for another one since",
         )
     })
 }
 
 pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
-    let kill = own.stall_after_coordinator_kill()?;
-    own.has_succeeded_since(FaultApi::FindCoordinator, kill)
+    let exit = own.stall_after_coordinator_exit()?;
+    own.has_succeeded_since(FaultApi::FindCoordinator, exit)
         .then(|| {
             Sighting::new(
-                kill,
-                "its coordinator was killed; it found the next one, but sent no request there",
+                exit,
+                "its coordinator went down; it found the next one, but sent no request there",
             )
         })
 }
 
 pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<Sighting> {
-    let kill = own.stall_after_kill(FaultApi::TxnOffsetCommit)?;
-    own.has_succeeded_since(FaultApi::AddOffsetsToTxn, kill).then(|| {
-        Sighting::new(kill, "the coordinator of its group was killed; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit followed")
+    let exit = own.stall_after_node_exit(FaultApi::TxnOffsetCommit)?;
+    own.has_succeeded_since(FaultApi::AddOffsetsToTxn, exit).then(|| {
+        Sighting::new(exit, "the coordinator of its group went down; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit followed")
     })
 }
 
@@ -234,18 +236,14 @@ pub(super) fn reuses_sequence(own: &ClientTraffic<'_>) -> Option<Sighting> {
     own.reused_sequences().next().map(describe_reuse)
 }
 
-pub(super) fn restarts_sequence(own: &ClientTraffic<'_>) -> Option<Sighting> {
-    own.reused_sequences()
-        .find(|batch| batch.sequence == 0)
-        .map(describe_reuse)
-}
-
 pub(super) fn reuses_sequence_after_stale_metadata(own: &ClientTraffic<'_>) -> Option<Sighting> {
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     let stale = own
         .refusals(FaultApi::Metadata)
         .find(|refusal| refusal.code == unknown)?;
-    restarts_sequence(own).filter(|reuse| reuse.at > stale.at)
+    own.reused_sequences()
+        .find(|batch| batch.sequence == 0 && batch.sent > stale.at)
+        .map(describe_reuse)
 }
 
 pub(super) fn exits_instead_of_retry(own: &ClientTraffic<'_>) -> Option<Sighting> {

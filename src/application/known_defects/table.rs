@@ -109,7 +109,9 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
         behavior: "hangs in send_offsets_to_transaction after the coordinator of the group has died",
         harm: Stall,
         report: Some("https://github.com/confluentinc/librdkafka/issues/5511"),
-        workaround: Some("give send_offsets_to_transaction a timeout, and exit if it expires"),
+        workaround: Some(
+            "that call ignores its timeout, so let another thread end the process if a transaction takes too long",
+        ),
         signature: signatures::never_sends_transaction_offsets,
     },
     KnownDefect {
@@ -155,11 +157,14 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
     KnownDefect {
         library: Sarama,
         since: FIRST,
-        repaired_in: Some(Release(1, 46, 3)),
-        behavior: "gives no sequence numbers to the records that arrive during a retry, so the broker drops or refuses them",
+        repaired_in: Some(Release(1, 61, 1)),
+        behavior: "gives new records the sequence numbers of earlier ones after an error, so the broker drops or refuses them",
         harm: WrongRecords,
-        report: Some("https://github.com/IBM/sarama/pull/3362"),
+        // Release 1.46.3 has only the first of these repairs. The traffic of both causes is alike.
+        report: Some(
+            "https://github.com/IBM/sarama/pull/3362 and https://github.com/IBM/sarama/pull/3762",
+        ),
         workaround: None,
-        signature: signatures::restarts_sequence,
+        signature: signatures::reuses_sequence,
     },
 ];

@@ -165,3 +165,17 @@ fn a_stall_that_a_later_release_repairs_is_an_error() {
         .alive_for(25)
         .finds(&[Pending]);
 }
+
+#[test]
+fn a_coordinator_that_has_stopped_gracefully_can_cause_the_same_stall_as_a_killed_one() {
+    let hung = |node| {
+        behind()
+            .with_library("librdkafka 2.16.0")
+            .succeeded(FaultApi::TxnOffsetCommit)
+            .fault(Fault::Process(NodeId(node), ProcessFault::Stop))
+            .succeeded(FaultApi::AddOffsetsToTxn)
+            .alive_for(25)
+    };
+    hung(1).finds(&[Pending, LibraryDefect]);
+    hung(2).finds(&[Pending]);
+}

@@ -32,6 +32,7 @@ pub struct Traffic {
     #[serde(default)]
     pub offset_changes: Vec<OffsetChange>,
     /// Since the last `reset`, also from before the start of the cluster.
+    #[serde(default)]
     pub manual_changes: BTreeSet<ManualChange>,
     pub resumptions: Vec<Resumption>,
     /// In the order of their results.

@@ -53,6 +53,7 @@ pub enum CheckError {
 }
 
 pub(crate) struct TopicReader {
+    supervisor: ClusterHandle,
     /// Node 1 first.
     pub brokers: Vec<BrokerAddress>,
     pub limit: Duration,
@@ -95,6 +96,7 @@ impl TopicReader {
         let servers = ["BOOTSTRAP_SERVERS", "KAFKA_BOOTSTRAP_SERVERS"]
             .map(|name| (name.to_owned(), spec.ports.node_addresses()));
         Self {
+            supervisor: handle.clone(),
             brokers: brokers.collect(),
             postgres: PostgresSettings::default(),
             registry: RegistryClient::of(&spec.ports.nodes, &spec.security),
@@ -194,7 +196,10 @@ impl TopicReader {
             topics,
             traffic.now,
         )
-        .await
+        .await?;
+        // The topics are newer than `traffic`, and a user may have changed them in between.
+        traffic.manual_changes = self.supervisor.activity().await?.manual_changes;
+        Ok(())
     }
 
     async fn list(

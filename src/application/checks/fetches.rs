@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_supervisor::traffic::{FetchedRange, Partition, Traffic};
+use chronik_supervisor::traffic::{
+    CommittedOffset, FetchedRange, ManualChange, Partition, Traffic,
+};
 
 use super::non_empty;
 use super::offset_set::OffsetSet;
@@ -91,6 +93,7 @@ impl<'a> Fetches<'a> {
             .commits
             .iter()
             .filter(|commit| commit.client == client_index)
+            .filter(|commit| !is_changed_manually(self.traffic, commit))
             .filter_map(|commit| {
                 let key = (&*commit.group, &commit.partition);
                 let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;
@@ -100,32 +103,38 @@ impl<'a> Fetches<'a> {
     }
 }
 
-/// The offsets that a group has passed because a user deleted their records, or reset or deleted the group.
+/// Whether a user has changed the group or the topic, so that the group may have to skip records.
+fn is_changed_manually(traffic: &Traffic, commit: &CommittedOffset) -> bool {
+    traffic.manual_changes.iter().any(|change| match change {
+        ManualChange::EmptyTopic(topic) | ManualChange::DeleteTopic(topic) => {
+            *topic == *commit.partition.topic
+        }
+        ManualChange::ResetGroup(group) | ManualChange::DeleteGroup(group) => {
+            *group == *commit.group
+        }
+        ManualChange::Produce(_) => false,
+    })
+}
+
+/// The offsets that a group has passed because a client deleted their records.
 fn passed_on_request<'a>(
     traffic: &'a Traffic,
     group: &'a str,
     partition: &'a Partition,
 ) -> impl Iterator<Item = Range<i64>> + 'a {
-    let fetches = move || {
+    let position_at = move |time| {
         traffic
-            .fetches_of(group)
-            .filter(move |fetch| fetch.partition == *partition)
-    };
-    let position_before = move |time| {
-        fetches()
-            .filter(|fetch| fetch.at < time)
+            .fetches
+            .iter()
+            .filter(|fetch| fetch.partition == *partition && fetch.at < time)
+            .filter(|fetch| traffic.clients[fetch.client].groups.contains(group))
             .map(|fetch| fetch.offsets.end)
             .max()
     };
-    let position_after = move |time| Some(fetches().find(|fetch| fetch.at >= time)?.offsets.start);
     traffic
-        .offset_changes
+        .deleted_records
         .iter()
-        .filter(move |change| change.partition == *partition)
-        .filter(move |change| change.group.as_deref().is_none_or(|only| only == group))
-        .filter_map(move |change| {
-            let next = change.offset.or_else(|| position_after(change.at))?;
-            Some(position_before(change.at)?..next)
-        })
+        .filter(move |deletion| deletion.partition == *partition)
+        .filter_map(move |deletion| Some(position_at(deletion.at)?..deletion.log_start_offset))
         .filter(|offsets| !offsets.is_empty())
 }

@@ -428,7 +428,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
             "retention, compaction or a deletion has removed records before the check".into()
         }
         Doubt::ManualChange => format!(
-            "a user has asked to {}, so the result may not be the application's own; test again without that change, or run `chronik-dev reset` first if the cluster is a stored one",
+            "a user has asked to {}, so the result may not be the application's own; repeat the test without that change; a stored cluster remembers it until `chronik-dev reset`, which deletes all topics",
             manual_changes::find(matching).map_or_else(String::new, describe_change)
         ),
         Doubt::RepeatedIds => format!(

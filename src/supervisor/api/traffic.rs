@@ -30,7 +30,7 @@ pub struct Traffic {
     pub fetches: Vec<FetchedRange>,
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
-    pub offset_changes: Vec<OffsetChange>,
+    pub deleted_records: Vec<RecordDeletion>,
     /// Since the last `reset`, also from before the start of the cluster.
     #[serde(default)]
     pub manual_changes: BTreeSet<ManualChange>,
@@ -199,15 +199,11 @@ pub enum ManualChange {
     DeleteGroup(String),
 }
 
-/// A request that changes where consumers continue, and that is not their own commit: a DeleteRecords, a DeleteGroups,
-/// or the manual reset of a group.
+/// The result of a DeleteRecords request for one partition.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct OffsetChange {
-    /// `None` for a DeleteRecords, which concerns all groups.
-    pub group: Option<Arc<str>>,
+pub struct RecordDeletion {
     pub partition: Partition,
-    /// The new committed offset, or the new log start offset. `None` after a DeleteGroups, when `auto.offset.reset` decides.
-    pub offset: Option<i64>,
+    pub log_start_offset: i64,
     pub at: Duration,
 }
 
@@ -257,6 +253,8 @@ pub struct FaultPeriod {
 /// A summary that is cheap to poll.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Activity {
+    /// See [`Traffic::manual_changes`].
+    pub manual_changes: BTreeSet<ManualChange>,
     /// The interval in the latest ConsumerGroupHeartbeat response (KIP-848).
     pub heartbeat_interval: Option<Duration>,
     /// Records that were produced or fetched so far.
@@ -323,13 +321,6 @@ impl Traffic {
         self.clients
             .get(client)
             .is_some_and(|client| is_manual_client(&client.id))
-    }
-
-    /// The fetches of the clients that belong to this group.
-    pub fn fetches_of<'a>(&'a self, group: &'a str) -> impl Iterator<Item = &'a FetchedRange> {
-        self.fetches
-            .iter()
-            .filter(move |fetch| self.clients[fetch.client].groups.contains(group))
     }
 
     /// Discards the requests from before this time. The clients and the faults stay.

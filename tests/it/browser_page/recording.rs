@@ -88,6 +88,18 @@ fn a_record_that_the_page_has_written_is_an_input_of_a_rule_but_no_output() {
 }
 
 #[test]
+fn a_change_during_the_check_of_a_rule_counts() {
+    let page = Page::start_recorded();
+    page.consume_half_of_orders();
+    let rule = "exec:chronik-dev topic truncate orders; echo 1 -> orders";
+    page.user.expect(
+        &format!("chronik-dev verdict --settle 100ms --expect '{rule}'"),
+        7,
+        "empty the topic orders",
+    );
+}
+
+#[test]
 fn a_group_is_not_blamed_for_the_records_that_a_manual_change_has_made_it_skip() {
     let page = Page::start_recorded();
     let changes: [&dyn Fn(); 5] = [
@@ -105,6 +117,7 @@ fn a_group_is_not_blamed_for_the_records_that_a_manual_change_has_made_it_skip()
         },
     ];
     for (index, change) in changes.iter().enumerate() {
+        page.run("reset");
         page.consume_half_of_orders();
         page.user.script("seq 3 | chronik-dev produce orders");
         change();

@@ -66,13 +66,13 @@ impl TopicCopy {
             .commits
             .iter_mut()
             .map(|commit| &mut commit.partition);
-        let changed = traffic
-            .offset_changes
+        let emptied = traffic
+            .deleted_records
             .iter_mut()
-            .map(|change| &mut change.partition);
+            .map(|deletion| &mut deletion.partition);
         for partition in fetched
             .chain(committed)
-            .chain(changed)
+            .chain(emptied)
             .filter(|partition| *partition.topic == *topic)
         {
             partition.topic = Arc::clone(&name);

@@ -1,6 +1,6 @@
 //! Collects the [`Traffic`] of all connections, in limited memory.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use super::resumptions::{GroupOffset, ResumptionTracker};
 use crate::FaultApi;
 use crate::api::traffic::{
     Activity, Client, CommittedOffset, FaultPeriod, FetchedRange, Incident, IncidentKind,
-    ManualChange, OffsetChange, Partition, Traffic, TransactionEnd,
+    ManualChange, Partition, Traffic, TransactionEnd,
 };
 use crate::api::{Fault, FaultId};
 
@@ -145,6 +145,7 @@ impl TrafficRecorder {
         Activity {
             open_connections: self.traffic.open_connections,
             late_deliveries: self.traffic.late_deliveries,
+            manual_changes: self.traffic.manual_changes.clone(),
             ..self.activity.clone()
         }
     }
@@ -227,12 +228,6 @@ impl TrafficRecorder {
         let key = (commit.group.clone(), commit.partition.clone());
         if self.traffic.is_manual(commit.client) {
             self.committed.remove(&key);
-            self.record_offset_change(OffsetChange {
-                group: Some(commit.group),
-                partition: commit.partition,
-                offset: Some(commit.offset),
-                at: commit.at,
-            });
         } else if self.bytes >= MAX_BYTES
             || self.committed.insert(key, commit.offset) != Some(commit.offset)
         {
@@ -274,10 +269,6 @@ impl TrafficRecorder {
         }
     }
 
-    pub(crate) fn record_offset_change(&mut self, change: OffsetChange) {
-        self.record(0, |traffic| traffic.offset_changes.push(change));
-    }
-
     /// Records that the last EndTxn request of a connection has now been delivered, and has succeeded.
     pub(crate) fn record_late_end(&mut self, connection: u64) {
         let sent = self.now();
@@ -300,19 +291,9 @@ impl TrafficRecorder {
         &self.traffic
     }
 
-    /// Records that a client has deleted a group with its offsets, by a request that arrived at this time.
-    pub(crate) fn record_group_deletion(&mut self, group: &str, at: Duration) {
+    /// Forgets the offsets of a group that a client has deleted.
+    pub(crate) fn forget_commits(&mut self, group: &str) {
         self.committed.retain(|(owner, _), _| **owner != *group);
-        let fetches = self.traffic.fetches_of(group);
-        let partitions: BTreeSet<_> = fetches.map(|fetch| fetch.partition.clone()).collect();
-        for partition in partitions {
-            self.record_offset_change(OffsetChange {
-                group: Some(group.into()),
-                partition,
-                offset: None,
-                at,
-            });
-        }
     }
 
     /// Records that a client has deleted a topic.

@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::{FetchPositions, ObservedRequest, batches, partition};
 use crate::FaultApi;
 use crate::api::traffic::{
-    BatchResult, CommittedOffset, IncidentKind, OffsetChange, Partition, ProducerEpoch, SentBatch,
-    TransactionEnd, digest,
+    BatchResult, CommittedOffset, IncidentKind, Partition, ProducerEpoch, RecordDeletion,
+    SentBatch, TransactionEnd, digest,
 };
 use crate::relay::kafka::result_codes::{ResultCode, first_error, result_codes};
 use crate::relay::kafka::resumptions::offsets_in;
@@ -197,12 +197,12 @@ impl ObservedRequest<'_> {
                 .iter()
                 .filter(|result| result.error_code == 0)
             {
-                recorder.record_offset_change(OffsetChange {
-                    group: None,
+                let deletion = RecordDeletion {
                     partition: partition(&topic.name, result.partition_index),
-                    offset: Some(result.low_watermark),
+                    log_start_offset: result.low_watermark,
                     at: self.sent,
-                });
+                };
+                recorder.record(0, |traffic| traffic.deleted_records.push(deletion));
             }
         }
     }
@@ -211,7 +211,7 @@ impl ObservedRequest<'_> {
         let mut recorder = self.observer.recorder.lock();
         for result in &response.results {
             if result.error_code == 0 {
-                recorder.record_group_deletion(&result.group_id, self.sent);
+                recorder.forget_commits(&result.group_id);
             }
         }
     }

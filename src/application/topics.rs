@@ -45,6 +45,8 @@ pub enum CheckError {
     Bootstrap(#[from] BootstrapError),
     #[error(transparent)]
     Call(#[from] CallError),
+    #[error("the cluster was reset during the check")]
+    Reset,
     /// A command of the user failed.
     #[error("`{command}` failed: {why}")]
     Command { command: String, why: String },
@@ -198,7 +200,11 @@ impl TopicReader {
         )
         .await?;
         // The topics are newer than `traffic`, and a user may have changed them in between.
-        traffic.manual_changes = self.supervisor.activity().await?.manual_changes;
+        let latest = self.supervisor.activity().await?;
+        if latest.resets != traffic.resets {
+            return Err(CheckError::Reset);
+        }
+        traffic.manual_changes = latest.manual_changes;
         Ok(())
     }
 

@@ -85,21 +85,24 @@ impl<'a> Fetches<'a> {
     }
 
     /// Reports the offsets that a client in the recorded traffic skipped: it committed past them, but its consumer
-    /// group never fetched them. Returns `None` if it skipped none.
-    pub(super) fn skipped_offsets(&self, client_index: usize) -> Option<ClientProblem<'a>> {
+    /// group never fetched them. The second problem has the gaps that a manual change may have caused.
+    pub(super) fn skipped_offsets(&self, client_index: usize) -> [Option<ClientProblem<'a>>; 2] {
         let mut reported = BTreeSet::new();
-        let gaps = self
+        let (doubtful, certain): (Vec<_>, Vec<_>) = self
             .traffic
             .commits
             .iter()
             .filter(|commit| commit.client == client_index)
-            .filter(|commit| !is_changed_manually(self.traffic, commit))
             .filter_map(|commit| {
                 let key = (&*commit.group, &commit.partition);
                 let offsets = self.by_group.get(&key)?.first_gap(commit.offset)?;
                 reported.insert(key).then_some(Gap { commit, offsets })
-            });
-        non_empty(gaps).map(ClientProblem::SkippedOffsets)
+            })
+            .partition(|gap| is_changed_manually(self.traffic, gap.commit));
+        [
+            non_empty(certain).map(ClientProblem::SkippedOffsets),
+            non_empty(doubtful).map(ClientProblem::SkippedAfterManualChange),
+        ]
     }
 }
 

@@ -74,11 +74,11 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
             problems.extend([
                 duplicates::check(&producer, &mut stored),
                 fetches.consumed_again(producer.client),
-                fetches.skipped_offsets(producer.client),
                 resumption::check(&recording.traffic, producer.client),
                 stuck::check(recording, producer.client),
                 lost::check_deleted_topics(&producer),
             ]);
+            problems.extend(fetches.skipped_offsets(producer.client));
             problems.extend(unacked::check(&producer, &stored, recording));
             problems.extend(lost::check(&producer, &acks));
             problems.extend(torn_transaction::check(&producer, &ends));

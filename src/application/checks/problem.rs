@@ -118,6 +118,7 @@ pub(crate) enum ClientProblem<'a> {
         fetches: Vec<&'a FetchedRange>,
     },
     SkippedOffsets(Vec<Gap<'a>>),
+    SkippedAfterManualChange(Vec<Gap<'a>>),
     /// After an error of OffsetFetch, a consumer began at the start or the end of a log, which it otherwise does not.
     IgnoredOffsetFetchError(Vec<&'a Resumption>),
     /// The same jump, where it may be a deliberate seek.

@@ -77,6 +77,7 @@ impl ClientFindings<'_> {
                 self.consumed_again(records, &fetches)
             }
             ClientProblem::SkippedOffsets(gaps) => self.skipped(&gaps),
+            ClientProblem::SkippedAfterManualChange(gaps) => self.skipped_after_change(&gaps),
             ClientProblem::IgnoredOffsetFetchError(jumps) => self
                 .jumps(&jumps)
                 .detail("the client took an error of OffsetFetch for a group without offsets; it must repeat that request"),
@@ -200,6 +201,14 @@ impl ClientFindings<'_> {
         self.finding(FindingKind::SkippedOffsets, message)
             .examples(examples)
             .detail("check auto.offset.reset, and your calls of seek and commit")
+    }
+
+    fn skipped_after_change(&self, gaps: &[Gap<'_>]) -> Finding {
+        let group = &gaps[0].commit.group;
+        let message = format!(
+            "could not test whether group {group} skips records by itself, because a user has changed the group or its topic"
+        );
+        self.finding(FindingKind::NotTested, message)
     }
 
     fn jumps(&self, jumps: &[&Resumption]) -> Finding {

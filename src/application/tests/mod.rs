@@ -365,6 +365,15 @@ fn the_checker_reports_offsets_that_a_consumer_group_fetched_twice_or_skipped() 
         .committed(9)
         .finds(&[SkippedOffsets]);
     run().fetched(0, 5).committed(6).finds(&[SkippedOffsets]);
+    let after_reset = |group: &str| {
+        let reset = ManualChange::ResetGroup(group.into());
+        run()
+            .with(|run| run.traffic.manual_changes = [reset].into())
+            .fetched(0, 5)
+            .committed(6)
+    };
+    after_reset("billing").finds(&[FindingKind::NotTested]);
+    after_reset("other").finds(&[SkippedOffsets]);
 }
 
 #[test]

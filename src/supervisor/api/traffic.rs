@@ -64,8 +64,9 @@ pub struct Traffic {
     /// The requests that our own nodes have refused, because of an ACL or a missing feature.
     #[serde(default)]
     pub refusals: Vec<Refusal>,
-    /// Whether `reset` has discarded earlier traffic.
-    pub was_cleared: bool,
+    /// How often `reset` has discarded the earlier traffic.
+    #[serde(default)]
+    pub resets: u32,
     /// When the recording reached its size limit and stopped.
     pub full_at: Option<Duration>,
 }
@@ -253,6 +254,8 @@ pub struct FaultPeriod {
 /// A summary that is cheap to poll.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Activity {
+    /// See [`Traffic::resets`].
+    pub resets: u32,
     /// See [`Traffic::manual_changes`].
     pub manual_changes: BTreeSet<ManualChange>,
     /// The interval in the latest ConsumerGroupHeartbeat response (KIP-848).

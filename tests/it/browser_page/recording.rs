@@ -91,12 +91,18 @@ fn a_record_that_the_page_has_written_is_an_input_of_a_rule_but_no_output() {
 fn a_change_during_the_check_of_a_rule_counts() {
     let page = Page::start_recorded();
     page.consume_half_of_orders();
-    let rule = "exec:chronik-dev topic truncate orders; echo 1 -> orders";
+    let verdict = |change| {
+        format!(
+            "chronik-dev verdict --settle 100ms --expect 'exec:chronik-dev {change}; echo 1 -> orders'"
+        )
+    };
     page.user.expect(
-        &format!("chronik-dev verdict --settle 100ms --expect '{rule}'"),
+        &verdict("topic truncate orders"),
         7,
         "empty the topic orders",
     );
+    page.user
+        .expect(&verdict("reset"), 7, "was reset during the check");
 }
 
 #[test]
@@ -148,7 +154,7 @@ fn a_manual_change_leaves_a_rule_undecided_until_the_next_reset() {
             page.send(PRODUCE, &[LOCAL, JSON], r#"{"key": "1", "value": "1"}"#);
         }),
         ("reset the group", &|| {
-            page.run("group reset shop --to start")
+            page.run("group reset shop --to start");
         }),
         ("delete the group", &|| page.run("group delete shop")),
         ("empty the topic", &|| page.run("topic truncate orders")),

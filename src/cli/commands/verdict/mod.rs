@@ -190,6 +190,8 @@ pub(crate) async fn check(
     let report = verdict(&cluster.connect().await?, &cluster.spec()?, options).await;
     report.map_err(|error| match error {
         CheckError::Control(error) => error.into(),
+        CheckError::Reset => Failure::new(Exit::Unknown, FailureCode::Unknown, error.to_string())
+            .hint("run your application again, and reset the cluster only after the verdict"),
         other => {
             Failure::new(Exit::Unknown, FailureCode::Unknown, other.to_string()).hint(format!(
                 "{} shows what is not healed",
@@ -335,7 +337,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
 /// What a reader of the last line would otherwise take for checked.
 fn limits(report: &ApplicationReport) -> Vec<&'static str> {
     let mut limits = Vec::new();
-    if report.recording.traffic.was_cleared {
+    if report.recording.traffic.resets > 0 {
         limits.push("only the time since the last reset was checked");
     }
     if report.has(FindingKind::DeletedTopic) {

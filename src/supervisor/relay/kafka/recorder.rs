@@ -102,7 +102,7 @@ impl TrafficRecorder {
             started_ms: old.started_ms,
             open_connections: old.open_connections,
             unread_connections: old.unread_connections,
-            was_cleared: true,
+            resets: old.resets + 1,
             full_at: old.full_at,
             clients: old.clients,
             ..Traffic::default()
@@ -145,6 +145,7 @@ impl TrafficRecorder {
         Activity {
             open_connections: self.traffic.open_connections,
             late_deliveries: self.traffic.late_deliveries,
+            resets: self.traffic.resets,
             manual_changes: self.traffic.manual_changes.clone(),
             ..self.activity.clone()
         }

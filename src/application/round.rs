@@ -27,7 +27,7 @@ pub struct CrashTestResult {
     pub doubt: Option<String>,
     /// The known defects of client libraries that the rounds have met.
     pub(crate) defects: Vec<FoundDefect>,
-    /// What went wrong beside a second instance, if that is only a warning.
+    /// The failure while two instances ran, if it is only a warning.
     pub second_instance: Option<String>,
     /// The lines of `chronik.toml` for the feed and the rules, if the test has guessed the rules.
     pub guess: Option<Vec<String>>,
@@ -43,7 +43,7 @@ pub struct RoundResult {
     pub took: Duration,
     /// For a sweep that has not passed: the round for the one error that caused this.
     pub fault: Option<Round>,
-    /// The last lasting fault of the round, if it ended without an exit or a dead letter.
+    /// The round's last outage that ended without an exit or a dead letter.
     pub outage: Option<SurvivedOutage>,
 }
 
@@ -54,7 +54,7 @@ pub struct SurvivedOutage {
     pub attempts: u32,
 }
 
-/// Each but the first has its reason.
+/// Each status but `Passed` carries its reason.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RoundStatus {
     Passed,

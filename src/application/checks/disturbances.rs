@@ -1,6 +1,7 @@
 //! The times at which a fault excuses a client that makes no progress.
 //!
-//! That is the whole time of most faults. But a cluster recovers from the loss of one broker, and its clients must do so too.
+//! Most faults excuse a client for as long as they last. A broker that stays down excuses it only until the other brokers
+//! have taken over.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,7 +21,7 @@ const UNAVAILABLE: [ResponseError; 5] = [
     ResponseError::CoordinatorLoadInProgress,
 ];
 
-/// In the order of their beginnings. The wait for the open transaction of another instance counts as one, too.
+/// The excused times, ordered by their start. They include the wait for the open transaction of another instance.
 pub(super) fn disturbances(traffic: &Traffic) -> impl Iterator<Item = Range<Duration>> {
     let open_transaction = traffic.offsets_unstable_at.map(|end| Duration::ZERO..end);
     open_transaction.into_iter().chain(of_faults(traffic))
@@ -54,7 +55,7 @@ fn restoration(later: &[FaultPeriod]) -> Option<Duration> {
         .map(|(_, at)| at)
 }
 
-/// When the cluster served its clients again after the loss of a node, at the latest.
+/// The time by which the cluster served its clients again after the loss of a node.
 fn recovery(traffic: &Traffic, loss: &FaultPeriod) -> Duration {
     let failover = loss.began + loss.election.unwrap_or_default().max(KAFKA_OUTAGE);
     let last_refusal = traffic.incidents.iter().rfind(|incident| {

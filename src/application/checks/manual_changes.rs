@@ -1,4 +1,4 @@
-//! A user who changes topics or groups, in the browser page or with a command, takes part in the result of a rule.
+//! A manual change of a topic or a group, in the browser page or with a command, leaves a rule undecided.
 //!
 //! A reset can make a correct service skip inputs, and it can give a wrong one a second chance. The traffic does not show
 //! which groups and topics lie between the input of a rule and its output, so each change counts. The only exception is a

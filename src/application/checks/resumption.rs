@@ -28,7 +28,7 @@ pub(super) fn check(traffic: &Traffic, client: usize) -> Option<ClientProblem<'_
     })
 }
 
-/// Whether the group of `jump` has resumed after a successful OffsetFetch, and each time at its committed offset.
+/// Whether the group of `jump` resumed at its committed offset after each successful OffsetFetch, and at least once.
 fn resumes_without_error(traffic: &Traffic, jump: &Resumption) -> bool {
     let mut regular = traffic
         .resumptions

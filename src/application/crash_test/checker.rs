@@ -26,7 +26,7 @@ pub(super) struct Checker {
     pub untested_stores: BTreeSet<Side>,
     /// The known defects of libraries that showed before this time have been dealt with.
     pub defects_handled_until: Duration,
-    /// No check counts the traffic before this time.
+    /// The checks ignore the traffic before this time.
     checked_since: Duration,
 }
 
@@ -114,7 +114,7 @@ impl Checker {
         }
     }
 
-    /// Lets no check count the records and ids that have been read so far, nor the traffic before `now`.
+    /// Makes later checks ignore the records and ids that have been read so far, and the traffic before `now`.
     pub(super) fn ignore_everything_before(&mut self, now: Duration) {
         self.checked_since = now;
         let topics = &mut self.topics;

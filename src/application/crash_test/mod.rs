@@ -79,7 +79,7 @@ pub struct CrashTestPlan {
     pub reset: Option<String>,
     /// The longest wait for a start or another step of the service.
     pub timeout: Duration,
-    /// How long a write keeps failing at least, unless the service exits or writes a dead letter.
+    /// The minimum time for which a write keeps failing, unless the service exits or writes a dead letter.
     pub outage: Duration,
     /// How many instances of the service run in production.
     pub instances: u32,

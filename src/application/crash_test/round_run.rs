@@ -13,7 +13,7 @@ use super::rounds::{Evidence, Round, RoundTraffic};
 use crate::finding::FindingKind;
 use crate::round::RoundStatus;
 
-/// A round that misses the state that it aims at runs this often.
+/// A round without its evidence runs again, up to this many times in all.
 const MAX_TRIES: u32 = 3;
 /// The steps that a service may take only for a dead letter.
 const WRITING_STEPS: [FaultApi; 5] = [

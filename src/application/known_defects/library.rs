@@ -31,8 +31,8 @@ pub(super) struct ClientLibrary {
 }
 
 impl ClientLibrary {
-    /// Some libraries have their release only in the client ids of consumers, so a producer gets that of another client.
-    /// `None` for a library without a known defect.
+    /// `None` for a library without a known defect. Some libraries name their release only in the client ids of consumers,
+    /// so a client without a release gets the release of another client of the same library.
     pub(super) fn of(client: &Client, traffic: &Traffic) -> Option<Self> {
         let own = Self::of_one(client)?;
         let of_others = || {

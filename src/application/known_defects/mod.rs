@@ -55,13 +55,13 @@ pub(crate) struct FoundDefect {
     /// What the traffic shows, the bug report, and the remedies.
     pub details: Vec<String>,
     pub harm: Harm,
-    /// False for a defect that a restart cures, and that no release repairs.
+    /// False only for a stall that no release repairs.
     pub is_error: bool,
     /// When the defect began to show.
     pub at: Duration,
 }
 
-/// The defects that the traffic shows, at most once for each client. `findings` are those of the other checks.
+/// The defects that the traffic shows, each at most once for a client. `findings` come from the other checks.
 pub(crate) fn find(recording: &Recording, findings: &[Finding]) -> Vec<FoundDefect> {
     let traffic = &recording.traffic;
     let mut found = Vec::new();

@@ -99,7 +99,7 @@ impl<'a> ClientTraffic<'a> {
             .map(|period| period.began)
     }
 
-    /// Whether inputs wait, and the process that ran at `since` still runs, `silence` later.
+    /// Whether inputs are waiting, `silence` has passed after `since`, and no instance has ended in that time.
     fn is_stalled(&self, since: Duration, silence: Duration) -> bool {
         const STALLS: [FindingKind; 3] = [
             FindingKind::Pending,
@@ -114,8 +114,8 @@ impl<'a> ClientTraffic<'a> {
             && ends.all(|end| end < since)
     }
 
-    /// The time at which the node that has last served this kind of request was killed or stopped, if the client has
-    /// stalled since. A node that stops may serve some more requests.
+    /// Looks at the node that last served this kind of request. Returns when that node was killed or stopped, if the client
+    /// has stalled since. During a graceful stop, a node may still serve some requests.
     fn stall_after_node_exit(&self, api: FaultApi) -> Option<Duration> {
         let success = self.client().last_success.get(&api)?;
         let exits =
@@ -301,7 +301,7 @@ pub(super) fn commits_before_split_batch(own: &ClientTraffic<'_>) -> Option<Sigh
     })
 }
 
-/// The fetches of the client that have reached aborted records, as their times.
+/// The times at which the client has fetched the end of an aborted batch.
 fn fetches_of_aborted_records<'a>(
     own: &'a ClientTraffic<'_>,
 ) -> impl DoubleEndedIterator<Item = Duration> + 'a {

@@ -29,7 +29,7 @@ use super::round::CrashTestResult;
 const AT_ONCE: Duration = Duration::from_millis(1);
 /// The subject of findings that are about no client and no rule.
 const THIS_RUN: &str = "this run";
-/// Each finding of these kinds says something else.
+/// The report shows every finding of these kinds, because each has a different message.
 const DISTINCT_KINDS: [FindingKind; 2] = [FindingKind::Denied, FindingKind::LibraryDefect];
 const STUCK_ADVICE: &str = "check whether the service retries one record forever, has left its poll loop after an error, \
     or waits for a full batch; if it only waits for a timer, raise --settle";
@@ -220,7 +220,7 @@ impl ApplicationReport {
             }
         }
         findings.extend(recording.crash_test.iter().flat_map(rounds::findings));
-        // `crash-test` looks for them after each fault, and lists them in its result.
+        // `crash-test` looks for known defects after each fault, and lists them in its result.
         if !options.is_supervised {
             let defects = known_defects::find(&recording, &findings);
             findings.extend(defects.iter().map(FoundDefect::finding));

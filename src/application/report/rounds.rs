@@ -65,7 +65,7 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
     Section::of_facts("rounds", facts)
 }
 
-/// How long the faults lasted that the service has outlasted. `None` if it has exited or written a dead letter at each.
+/// Says how long the writes failed in each outage. `None` if an exit or a dead letter has ended every outage.
 fn describe_outages(test: &CrashTestResult) -> Option<String> {
     let outages: Vec<_> = test
         .rounds

@@ -85,7 +85,7 @@ pub struct Client {
     pub reads_committed: bool,
 }
 
-/// A successful response.
+/// The time of a successful response, and the node that sent it.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Success {
     pub at: Duration,
@@ -219,7 +219,7 @@ pub struct Resumption {
     pub position: i64,
     /// Whether the consumer got an error in place of `committed`, and did not ask again.
     pub follows_error: bool,
-    /// Whether ListOffsets has given it `position`, as it does for `auto.offset.reset`.
+    /// Whether the consumer got `position` from ListOffsets, as it does for `auto.offset.reset`.
     pub is_listed: bool,
     pub at: Duration,
 }

@@ -59,7 +59,7 @@ async fn start_service(harness: &mut Harness<'_>) -> Outcome {
     Ok(())
 }
 
-/// Notes what the stores have, and lets the feed begin with a number that they have not seen, and at least with `first`.
+/// Notes the ids that the stores have already. The feed begins at a number that they lack, and that is at least `first`.
 async fn prepare_feed(harness: &mut Harness<'_>, first: u64) -> Outcome {
     let plan = &harness.plan;
     for (name, samples) in &plan.feed.topics {

@@ -72,7 +72,7 @@ pub(super) struct Testbed<'a> {
     pub relays: Vec<DependencyRelay>,
 }
 
-/// What the rounds have found out for the report, beside their statuses.
+/// The results of the rounds that the report needs in addition to their statuses.
 #[derive(Default)]
 pub(super) struct RoundNotes {
     /// The error of the present sweep that has hit last.

@@ -57,7 +57,7 @@ impl Harness<'_> {
         self.catch_up().await
     }
 
-    /// Restarts the service, and lets no check count what has happened until it has caught up.
+    /// Restarts the service, and lets it catch up. Later checks ignore all records and traffic up to that point.
     pub(crate) async fn start_over(&mut self) -> Outcome {
         self.kill_and_restart().await?;
         self.forget_the_past().await?;

@@ -1,4 +1,4 @@
-//! What the rounds may read of a harness, and the few things that they may change.
+//! The methods by which the rounds read the state of a harness, and change a few parts of it.
 
 use std::collections::BTreeMap;
 
@@ -89,7 +89,7 @@ impl Harness<'_> {
         Ok(self.feed.next_records(input)?)
     }
 
-    /// Lets no rule count the inputs from `starts` to the end of what has been read.
+    /// Makes the rules ignore the inputs from `starts` to the end of what has been read.
     pub(crate) fn ignore_inputs_since(&mut self, starts: &BTreeMap<Partition, i64>) {
         self.checker.ignore_inputs_since(starts);
     }

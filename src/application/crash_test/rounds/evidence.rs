@@ -25,7 +25,7 @@ pub(crate) enum Evidence {
     Outputs,
     RequestHit,
     DependencyHit,
-    /// The service had fetched inputs that it had not committed when it was killed or got SIGTERM.
+    /// When the service was killed or got SIGTERM, it had not yet committed some fetched inputs.
     UnfinishedInputs,
     AbortedInputFetched,
     BadInputFetched,

@@ -107,7 +107,7 @@ pub(super) enum Selection {
 pub struct Round {
     kind: &'static RoundKind,
     step: Option<FaultApi>,
-    /// An index in [`ErrorSequence::all_of`] the step.
+    /// For a narrowed sweep: an index into the list that [`ErrorSequence::all_of`] returns for the step.
     errors: Option<usize>,
 }
 

@@ -49,8 +49,8 @@ impl BrokerAddresses {
         )
     }
 
-    /// The same nodes, for a client with this id that passes their relays, if they have any. `client_ports` has the port
-    /// on loopback at which clients reach each node, node 1 first.
+    /// The same nodes, reached with this client id and through their relays, if they have any. `client_ports` has the
+    /// loopback port at which clients reach each node, node 1 first.
     #[must_use]
     pub fn recorded_as(
         &self,

@@ -46,7 +46,7 @@ pub struct InjectedError {
     pub is_executed: bool,
 }
 
-/// Where in a response an error stands.
+/// The part of a response that has the error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ErrorPlace {
     /// At the top, or in the entry of a group or key if the response can have several.
@@ -103,7 +103,7 @@ const fn row(
     }
 }
 
-/// The first row of each request is its most common error, and shows where other errors stand.
+/// The first row of each request is its most common error. [`InjectedError::of`] uses its place for unlisted errors.
 #[rustfmt::skip]
 static TABLE: &[KafkaError] = &[
     row(Produce, NotEnoughReplicas, Partition, TooFewReplicas).only(AcksAll),
@@ -223,13 +223,13 @@ impl KafkaError {
         )
     }
 
-    /// Whether the tests give this error only for an output topic. A broker that does not know a topic makes many consumers
-    /// wait for `metadata.max.age.ms`, and since KRaft a restarted broker serves only when it has all metadata.
+    /// Whether the tests give this error only for an output topic. For an input topic, it would make many consumers wait
+    /// for `metadata.max.age.ms`. That would be unfair, because with KRaft a broker serves only once it has all metadata.
     pub fn is_only_for_producers(self) -> bool {
         self.api == Metadata && self.situation == StaleMetadata
     }
 
-    /// The errors that follow this one while the broker restarts. Each list is one way in which that can go on.
+    /// The errors that can follow this one while a broker restarts. Each list is one possible sequence.
     pub fn sequels(self) -> Vec<Vec<Self>> {
         let is_not_leader = self.injected.code == NotLeaderOrFollower.code();
         if is_not_leader && [Produce, Fetch].contains(&self.api) && !self.injected.is_executed {
@@ -253,8 +253,8 @@ impl KafkaError {
 }
 
 impl InjectedError {
-    /// Any error for a request, also one that is not in the table. Such an error stands where the most common one does,
-    /// and its request is not executed.
+    /// Accepts any error code. If the table lacks the code, the request is not executed, and the code goes where the
+    /// request's most common error does. For Metadata, it goes into the topic.
     pub fn of(api: FaultApi, code: i16) -> Self {
         let usual = KafkaError::all_of(api).next();
         let listed = KafkaError::all_of(api).find(|row| row.injected.code == code);

@@ -55,7 +55,7 @@ pub enum FaultApi {
     EndTxn,
 }
 
-/// A property of a request without which Kafka does not return some errors.
+/// A property of a request. Kafka returns some errors only for requests with a certain property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RequestFeature {
     AcksAll,

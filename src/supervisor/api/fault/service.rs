@@ -33,7 +33,7 @@ pub enum DependencyFault {
     LoseResponse(u32),
     /// One SQL statement gets a deadlock error, or one HTTP request gets status 503.
     RejectStatement,
-    /// Each statement like one that was rejected gets that error, until [`Self::Up`].
+    /// Each statement of one shape gets the error of [`Self::RejectStatement`], until [`Self::Up`].
     RejectRepeatedly,
     RejectAll,
     /// A client that requires TLS then fails to connect once.

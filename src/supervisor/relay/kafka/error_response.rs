@@ -126,7 +126,7 @@ impl Rejection {
     }
 }
 
-/// The error response for a request that no filter selects in part.
+/// The error response for the kinds of request that are always rejected as a whole.
 fn reject_whole(request: &RequestKind, code: i16) -> Option<ResponseKind> {
     Some(match request {
         RequestKind::JoinGroup(join) => JoinGroupResponse::default()
@@ -156,7 +156,7 @@ fn failed_init(code: i16) -> InitProducerIdResponse {
         .with_error_code(code)
 }
 
-/// Only brokers send the versions from 4 on, which have other fields.
+/// Handles the versions up to 3. Only brokers send later versions, which have other fields.
 fn reject_partitions(request: &AddPartitionsToTxnRequest, code: i16) -> AddPartitionsToTxnResponse {
     let error = AddPartitionsToTxnPartitionResult::default().with_partition_error_code(code);
     let topics = request.v3_and_below_topics.iter().map(|topic| {

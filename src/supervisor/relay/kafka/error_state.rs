@@ -18,8 +18,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The session epoch that closes a fetch session (KIP-227).
 const CLOSING_EPOCH: i32 = -1;
 
-/// Removes what the error `code` for `request` declares gone, if anything. `node` is the address to which the client has
-/// sent the request. Fails if a node does not answer or refuses.
+/// Removes the member, fetch session or producer epoch of `request`, if the error `code` says that it is gone. `node` is
+/// the address to which the client has sent the request. Fails if a node does not answer or refuses.
 pub(super) async fn make_true(
     request: &RequestKind,
     code: i16,

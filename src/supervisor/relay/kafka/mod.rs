@@ -6,8 +6,10 @@
 //!              connection   reads frames, keeps their order, applies the faults
 //!              rewrite      the addresses of brokers, and the API versions
 //!              error_response  builds the responses with injected errors
-//!              error_state  removes what an injected error declares gone
+//!              error_state  removes the member, session or producer that an injected error reports as gone
+//!              topic_names  adds the names of topics to fetches that have only their ids
 //!              observer     turns messages into the events of `traffic`
+//!              resumptions  finds the offset at which a consumer resumes
 //!              bootstrap    passes a connection to the cluster's port on to a running node
 //!              gateway      passes the connections from a compose network on to the relays
 //!              deleted_topics  copies the logs of a topic before its deletion

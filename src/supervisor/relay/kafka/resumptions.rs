@@ -19,7 +19,7 @@ type ClientPartition = (usize, Partition);
 pub(super) struct ResumptionTracker {
     /// The partitions that a client has asked about, and not fetched since.
     pending: HashMap<ClientPartition, PendingResumption>,
-    /// Where the next fetch of a client begins if it just goes on.
+    /// The start and the end of a client's last fetch. A client that goes on reading fetches at one of these offsets.
     continuations: HashMap<ClientPartition, [i64; 2]>,
 }
 
@@ -109,8 +109,8 @@ impl ResumptionTracker {
             .insert(key, [fetch.offsets.start, fetch.offsets.end]);
     }
 
-    /// Notes the offset in a fetch request. Returns `None` unless the client begins to read the partition there. One that
-    /// goes on reading has asked for its offsets for another reason, such as a metric of its lag.
+    /// Notes the offset in a fetch request. Returns `None` unless the client begins to read the partition there. A client
+    /// that only goes on reading has asked for its offsets for another reason, such as a metric of its lag.
     pub(super) fn note_position(
         &mut self,
         client: usize,

@@ -11,7 +11,7 @@ use chronik_model::TopicId;
 use kafka_protocol::messages::{FetchResponse, RequestKind, ResponseKind, TopicName};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The names of deleted topics stay. Above this number all are dropped, and those in use are looked up again.
+/// The table keeps the names of deleted topics. Above this size it is emptied, and the names in use are looked up again.
 const MAX_NAMES: usize = 100_000;
 
 /// The relays of all nodes share this table.
@@ -19,7 +19,7 @@ const MAX_NAMES: usize = 100_000;
 pub(super) struct TopicNames(Arc<Mutex<HashMap<TopicId, TopicName>>>);
 
 impl TopicNames {
-    /// Asks `node` for the ids that are not known yet. A topic that the node does not know either keeps its empty name.
+    /// Asks `node` for the names of unknown ids. If the node does not know an id either, the topic's name stays empty.
     pub(super) async fn add_to_request(&self, request: &mut RequestKind, node: &BrokerAddress) {
         let RequestKind::Fetch(fetch) = request else {
             return;

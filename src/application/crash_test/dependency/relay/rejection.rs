@@ -32,7 +32,7 @@ pub(super) struct PendingRejection {
 }
 
 impl Statement {
-    /// Whether a record causes no statement like this one before it.
+    /// Whether this is the first statement of its shape among those that one record causes.
     pub(crate) fn is_first_of_its_shape(&self) -> bool {
         self.occurrence == 1
     }

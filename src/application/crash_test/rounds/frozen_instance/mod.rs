@@ -125,7 +125,7 @@ async fn feed_one_record(harness: &mut Harness<'_>) -> Outcome {
     Ok(())
 }
 
-/// Without a second instance, the first one has lost its partitions all the same.
+/// If no second instance can run, the takeover counts as done, because the first one has lost its partitions anyway.
 async fn take_over(harness: &mut Harness<'_>) -> Outcome<Takeover> {
     let cannot_run_twice =
         |harness: &Harness<'_>| harness.profile().second_instance.obstacle().is_some();

@@ -44,8 +44,8 @@ pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
     end_with(worst)
 }
 
-/// Provokes the request without an error, if that shows something that the sweep needs to know: whether the service sends
-/// this request at all, or where it resumes after a successful OffsetFetch.
+/// Provokes the request once without an error, where the sweep needs that. The sweep must know whether the service sends
+/// this request at all, and where the service resumes after a successful OffsetFetch.
 async fn prepare(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     if step == FaultApi::LeaveGroup && !harness.has_step(step) {
         return harness.redeploy().await;

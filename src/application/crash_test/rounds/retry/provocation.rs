@@ -31,7 +31,7 @@ pub(super) enum Provocation {
 }
 
 impl Provocation {
-    /// The ways to cause a request of `step`, in the order in which they are tried.
+    /// The ways to cause a request of `step`, in the order in which they are tried. A repeated entry is a second attempt.
     pub(super) fn all_for(step: FaultApi, harness: &Harness<'_>) -> Vec<Self> {
         match step {
             FaultApi::ListOffsets if harness.has_committed() => {
@@ -50,8 +50,8 @@ impl Provocation {
         }
     }
 
-    /// Whether each service that has sent such a request does so again when it is provoked. The others may come from a
-    /// timer, or from a state that the test cannot bring about.
+    /// Whether a provocation always causes this request, in a service that has sent it before. The other requests may come
+    /// from a timer, or from a state that the test cannot bring about.
     pub(super) fn is_certain_for(step: FaultApi) -> bool {
         ![
             FaultApi::ListOffsets,
@@ -61,7 +61,7 @@ impl Provocation {
         .contains(&step)
     }
 
-    /// Whether a client handles the request in another way here, so that an earlier hit does not replace this one.
+    /// Whether this provocation runs even after an earlier one has hit, because clients handle the error differently here.
     pub(super) fn is_another_situation(self) -> bool {
         self == Self::Reconnect
     }

@@ -19,7 +19,7 @@ const MAX_EXTENSION: u32 = 4;
 const ATTEMPT_WINDOW: Duration = Duration::from_millis(500);
 /// A service has stopped retrying if it is silent for this long, and for longer than its back-off can have grown.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
-/// A pause between two attempts is at most this many times as long as those before.
+/// A pause between two attempts is assumed to be at most this many times as long as the longest earlier pause.
 const BACKOFF_GROWTH: u32 = 3;
 
 /// The failed attempts of a service. Times count from the first one.
@@ -51,8 +51,8 @@ impl Attempts {
     }
 }
 
-/// Waits while a fault fails the writes of the service. `failures` counts the requests that it has failed. Returns how long
-/// the service may still sleep before its next attempt.
+/// Waits while a fault fails the writes of the service. `failures` counts the failed requests, and `before` is that count
+/// from before the fault. Returns how long the service may still sleep before its next attempt.
 pub(crate) async fn wait_for_reaction(
     harness: &mut Harness<'_>,
     failures: impl Fn(&Harness<'_>) -> u64,

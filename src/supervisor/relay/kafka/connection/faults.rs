@@ -18,7 +18,7 @@ use crate::relay::kafka::error_response::{self, Rejection};
 use crate::relay::kafka::error_state::make_true;
 use crate::relay::kafka::result_codes::result_codes;
 
-/// A request as faults see it.
+/// The properties of a request that decide whether a fault hits it.
 pub(super) struct RequestStep {
     pub api: FaultApi,
     pub version: i16,
@@ -35,7 +35,7 @@ impl RequestStep {
 }
 
 impl ClientConnection {
-    /// `None` if no fault may be used up by the request.
+    /// `None` if no fault applies to this kind of request, or if the request would use up a fault although an ACL denies it.
     pub(super) fn step_of(&self, request: &RequestKind, version: i16) -> Option<RequestStep> {
         let api = FaultApi::of(request)?;
         let is_eligible =

@@ -201,7 +201,7 @@ fn reset() -> io::Error {
 }
 
 impl ClientRoute {
-    /// The node's own address.
+    /// The address of the node itself, without its relay.
     fn broker(&self) -> &BrokerAddress {
         &self.brokers[self.node.position()]
     }

@@ -113,7 +113,11 @@ impl ErrorSequence {
         self.0[0]
     }
 
-    pub(crate) fn sequel(&self) -> &[KafkaError] {
+    pub(crate) fn all(&self) -> &[KafkaError] {
+        &self.0
+    }
+
+    fn sequel(&self) -> &[KafkaError] {
         &self.0[1..]
     }
 

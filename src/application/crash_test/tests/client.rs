@@ -373,9 +373,15 @@ fn hit(
     is_selected: impl Fn(&ClientEffect) -> bool,
 ) -> Option<ClientEffect> {
     let is_at_node = |nodes: &Vec<_>| partition.is_some_and(|to| nodes.contains(&leader_of(to)));
+    let is_waiting = |effect: &ClientEffect| {
+        let earlier = effect.filter().and_then(|filter| filter.after);
+        state.faults.iter().any(|(id, _)| Some(*id) == earlier)
+    };
     let found = state.faults.iter().find_map(|(id, fault)| match fault {
         Fault::Client(fault)
-            if is_selected(&fault.effect) && fault.nodes.as_ref().is_none_or(is_at_node) =>
+            if is_selected(&fault.effect)
+                && !is_waiting(&fault.effect)
+                && fault.nodes.as_ref().is_none_or(is_at_node) =>
         {
             Some((*id, fault.clone()))
         }

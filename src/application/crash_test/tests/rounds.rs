@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_report::Conclusion;
+use chronik_supervisor::traffic::IncidentKind;
 use chronik_supervisor::{FaultApi, KafkaError};
 use clap::ValueEnum;
 
@@ -169,6 +170,29 @@ async fn a_sweep_names_the_one_error_that_breaks_a_service() {
             "{narrowed}"
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_errors_of_a_sequence_hit_in_their_order() {
+    let round =
+        "retry-join-group:NOT_COORDINATOR+COORDINATOR_NOT_AVAILABLE+COORDINATOR_LOAD_IN_PROGRESS";
+    let report = AT_LEAST_ONCE.test(&[round]).await;
+    let incidents = &report.recording.traffic.incidents;
+    let refused: Vec<_> = incidents
+        .iter()
+        .filter_map(|incident| match incident.kind {
+            IncidentKind::Error(step, _) => Some(step),
+            _ => None,
+        })
+        .collect();
+    assert_eq!(
+        refused,
+        [
+            FaultApi::JoinGroup,
+            FaultApi::FindCoordinator,
+            FaultApi::JoinGroup
+        ]
+    );
 }
 
 #[tokio::test(start_paused = true)]

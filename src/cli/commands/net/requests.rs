@@ -41,10 +41,9 @@ impl RequestArgs {
             client: self.client.clone(),
             nodes: None,
             effect: effect(RequestFilter {
-                api: self.api,
                 topic: self.topic.clone(),
-                only: None,
                 count: self.count,
+                ..RequestFilter::all(self.api)
             }),
         })
     }

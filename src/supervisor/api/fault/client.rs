@@ -7,6 +7,7 @@ use chronik_client::ErrorCode;
 use chronik_model::{NodeId, show_duration};
 use serde::{Deserialize, Serialize};
 
+use super::FaultId;
 use super::error_table::{InjectedError, KafkaError};
 use super::request::{FaultApi, RequestFeature};
 
@@ -52,6 +53,9 @@ pub struct RequestFilter {
     pub only: Option<RequestFeature>,
     /// The fault ends after this many requests.
     pub count: Option<u32>,
+    /// No request matches while this other fault is active.
+    #[serde(default)]
+    pub after: Option<FaultId>,
 }
 
 impl ClientFault {
@@ -87,13 +91,17 @@ impl ClientFault {
 impl KafkaError {
     /// The effect that gives this error to `count` requests, or to all. For requests without topics, `topic` is ignored.
     pub fn effect(self, topic: Option<&str>, count: Option<u32>) -> ClientEffect {
-        let filter = RequestFilter {
-            api: self.api,
+        ClientEffect::Fail(self.filter(topic, count), self.injected)
+    }
+
+    /// The requests of [`Self::effect`].
+    pub fn filter(self, topic: Option<&str>, count: Option<u32>) -> RequestFilter {
+        RequestFilter {
             topic: topic.filter(|_| self.api.has_topics()).map(String::from),
             only: self.only,
             count,
-        };
-        ClientEffect::Fail(filter, self.injected)
+            ..RequestFilter::all(self.api)
+        }
     }
 }
 
@@ -105,6 +113,7 @@ impl RequestFilter {
             topic: None,
             only: None,
             count: None,
+            after: None,
         }
     }
 

@@ -20,7 +20,7 @@ const CLOSING_EPOCH: i32 = -1;
 
 /// Removes the member, fetch session or producer epoch of `request`, if the error `code` says that it is gone. `node` is
 /// the address to which the client has sent the request. Fails if a node does not answer or refuses.
-pub(super) async fn make_true(
+pub(super) async fn apply_to_cluster(
     request: &RequestKind,
     code: i16,
     node: &BrokerAddress,

@@ -3,10 +3,12 @@
 //! The errors share one instance of the service, unless the request comes only at a start. The service catches up after
 //! each error. So a failure has one cause, and the restart after a later error cannot hide a stall.
 
+mod injection;
 mod provocation;
 
-use chronik_supervisor::{FaultApi, FaultId, KafkaError};
+use chronik_supervisor::{FaultApi, KafkaError};
 
+use self::injection::Injection;
 use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
 use super::shared::ATTEMPTS;
@@ -73,11 +75,9 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSeq
         if has_hit && !provocation.is_another_situation() {
             break;
         }
-        let mut fault = None;
-        let outcome = provocation
-            .inject_and_check(harness, errors, &mut fault)
-            .await;
-        if has_been_used(harness, fault) {
+        let mut injection = Injection::new(errors);
+        let outcome = provocation.inject_and_check(harness, &mut injection).await;
+        if injection.has_hit(harness) {
             has_hit = true;
             harness.notes_mut().last_fault = Some(single);
         }
@@ -87,31 +87,30 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSeq
     if has_hit {
         return Ok(());
     }
-    Err(if Provocation::is_certain_for(step) {
+    let why =
+        format!("the test could not make the service send a {step} request that can get {errors}");
+    Err(if !Provocation::is_certain_for(errors.first()) {
+        RoundEnd::not_tested(why)
+    } else if Provocation::all_for(step, harness) == [Provocation::Load] {
         RoundEnd::missed(format!(
-            "the service sent no {step} request that could get {errors} in time; if it does so rarely, raise --timeout"
+            "{why}; if the service does so rarely, raise --timeout"
         ))
     } else {
-        RoundEnd::not_tested(format!(
-            "the test found no way to make the service send a {step} request that could get {errors}"
-        ))
+        RoundEnd::missed(why)
     })
-}
-
-fn has_been_used(harness: &Harness<'_>, fault: Option<FaultId>) -> bool {
-    fault.is_some_and(|fault| harness.activity().used_faults.contains(&fault))
 }
 
 /// Tries to make a later request overtake a retry, for each rule with `in order`.
 async fn test_order(harness: &mut Harness<'_>) -> Outcome {
-    let error = KafkaError::all_of(FaultApi::Produce)
+    let errors = KafkaError::all_of(FaultApi::Produce)
         .find(|error| error.only.is_none())
+        .map(ErrorSequence::from)
         .expect("some error needs no feature");
     for topic in harness.checker().ordered_outputs() {
         for _ in 0..ATTEMPTS_FOR_ORDER {
             // Begin under load. After a pause, a service with a timer flushes its first record alone, and waits for the ack.
             harness.pass_time(Load::Steady, MOMENT).await?;
-            fail_first_of_queue(harness, &error.into(), Some(&topic), &mut None).await?;
+            fail_first_of_queue(harness, &mut Injection::new(&errors), Some(&topic)).await?;
             harness.release_all().await?;
             harness.catch_up().await?;
         }

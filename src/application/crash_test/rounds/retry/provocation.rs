@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use chronik_supervisor::{ClientEffect, Fault, FaultApi, FaultId, HealScope, ProcessFault};
+use chronik_supervisor::{
+    ClientEffect, Fault, FaultApi, HealScope, KafkaError, ProcessFault, RequestFeature, Situation,
+};
 
-use super::has_been_used;
+use super::injection::Injection;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
@@ -12,7 +14,6 @@ use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::rounds::no_offsets::expire_inputs;
 use crate::crash_test::rounds::shared::requests::{hit_request, used_leaders, wait_for_step};
 use crate::crash_test::wait_limits::MOMENT;
-use crate::fault::ErrorSequence;
 
 /// Clients look for a broker or a leader that they have lost within this time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
@@ -23,6 +24,8 @@ pub(super) enum Provocation {
     /// A start, with inputs waiting.
     Start,
     StartWithoutOffsets,
+    /// A heartbeat reports a rebalance, so the service joins again with its member id.
+    Rebalance,
     Sigterm,
     /// The connections of the idle service are reset, as by the restart of a broker.
     Reconnect,
@@ -40,25 +43,25 @@ impl Provocation {
             FaultApi::OffsetForLeaderEpoch => vec![Self::Start, Self::LeaderChange],
             FaultApi::Metadata => vec![Self::Start, Self::Reconnect],
             FaultApi::LeaveGroup => vec![Self::Sigterm],
+            FaultApi::JoinGroup | FaultApi::SyncGroup => vec![Self::Start, Self::Rebalance],
             FaultApi::ListOffsets
             | FaultApi::FindCoordinator
-            | FaultApi::JoinGroup
-            | FaultApi::SyncGroup
             | FaultApi::OffsetFetch
             | FaultApi::InitProducerId => vec![Self::Start, Self::Start],
             _ => vec![Self::Load],
         }
     }
 
-    /// Whether a provocation always causes this request, in a service that has sent it before. The other requests may come
-    /// from a timer, or from a state that the test cannot bring about.
-    pub(super) fn is_certain_for(step: FaultApi) -> bool {
-        ![
+    /// Whether a provocation always causes a request that can get this error, in a service that has sent one before. The
+    /// other requests may come from a timer, or from a state that the test cannot bring about.
+    pub(super) fn is_certain_for(error: KafkaError) -> bool {
+        let is_rare = [
             FaultApi::ListOffsets,
             FaultApi::OffsetForLeaderEpoch,
             FaultApi::LeaveGroup,
         ]
-        .contains(&step)
+        .contains(&error.api);
+        !is_rare && !needs_batch(error)
     }
 
     /// Whether this provocation runs even after an earlier one has hit, because clients handle the error differently here.
@@ -66,40 +69,35 @@ impl Provocation {
         self == Self::Reconnect
     }
 
-    /// Injects the errors, provokes their request, and lets the service catch up. Sets `fault` to the id of the first error.
+    /// Injects the errors, provokes their request, and lets the service catch up.
     pub(super) async fn inject_and_check(
         self,
         harness: &mut Harness<'_>,
-        errors: &ErrorSequence,
-        fault: &mut Option<FaultId>,
+        injection: &mut Injection<'_>,
     ) -> Outcome {
         match self {
-            Self::Load => under_load(harness, errors, fault).await?,
+            Self::Load => under_load(harness, injection).await?,
             Self::Start | Self::StartWithoutOffsets => {
-                return self.at_start(harness, errors, fault).await;
+                return self.at_start(harness, injection).await;
             }
+            Self::Rebalance => at_rebalance(harness, injection).await?,
             Self::Sigterm => {
-                *fault = Some(inject(harness, errors, None).await?);
+                injection.inject(harness, None).await?;
                 harness.stop().await?;
                 harness.release_all().await?;
                 harness.spawn().await?;
             }
-            Self::Reconnect => at_reconnect(harness, errors, fault).await?,
+            Self::Reconnect => at_reconnect(harness, injection).await?,
             Self::LeaderChange => {
-                *fault = Some(inject(harness, errors, None).await?);
-                change_leader(harness, |harness| has_been_used(harness, *fault)).await?;
+                injection.inject(harness, None).await?;
+                change_leader(harness, |harness| injection.has_hit(harness)).await?;
             }
         }
         harness.catch_up().await
     }
 
     /// Inputs wait at the start, so a consumer that begins at the wrong offset loses them.
-    async fn at_start(
-        self,
-        harness: &mut Harness<'_>,
-        errors: &ErrorSequence,
-        fault: &mut Option<FaultId>,
-    ) -> Outcome {
+    async fn at_start(self, harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
         harness.kill().await?;
         if self == Self::StartWithoutOffsets {
             expire_inputs(harness).await?;
@@ -109,19 +107,17 @@ impl Provocation {
         }
         let output = harness
             .regular_output()
-            .filter(|_| errors.first().is_only_for_producers());
-        *fault = Some(inject(harness, errors, output).await?);
+            .filter(|_| injection.errors.first().is_only_for_producers());
+        injection.inject(harness, output).await?;
         harness.spawn().await?;
         if harness.plan().feed.command.is_some() {
             harness.wait_until_started().await?;
         }
         harness.catch_up().await?;
-        if !has_been_used(harness, *fault) && harness.has_rare_producer() {
+        if !injection.has_hit(harness) && harness.has_rare_producer() {
             // The producer may start only for the first dead letter.
-            wait_for_step(harness, FaultApi::Produce, Load::Steady, |harness| {
-                has_been_used(harness, *fault)
-            })
-            .await?;
+            let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
+            wait_for_step(harness, FaultApi::Produce, Load::Steady, has_hit).await?;
             harness.relays().iter().for_each(DependencyRelay::heal);
             harness.catch_up().await?;
         }
@@ -129,40 +125,25 @@ impl Provocation {
     }
 }
 
-/// Returns the id of the first error. Each error hits one request, for `topic` if the request has topics.
-async fn inject(
-    harness: &Harness<'_>,
-    errors: &ErrorSequence,
-    topic: Option<&str>,
-) -> Outcome<FaultId> {
-    let first = harness.hold(errors.first().effect(topic, Some(1))).await?;
-    for next in errors.sequel() {
-        harness.hold(next.effect(topic, Some(1))).await?;
-    }
-    Ok(first)
+fn needs_batch(error: KafkaError) -> bool {
+    error.only == Some(RequestFeature::SeveralRecords)
 }
 
-async fn under_load(
-    harness: &mut Harness<'_>,
-    errors: &ErrorSequence,
-    fault: &mut Option<FaultId>,
-) -> Outcome {
-    let step = errors.first().api;
+async fn under_load(harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
+    let step = injection.step();
     if step == FaultApi::Produce {
         let output = harness.checker().main_output().map(str::to_owned);
-        fail_first_of_queue(harness, errors, output.as_deref(), fault).await?;
+        fail_first_of_queue(harness, injection, output.as_deref()).await?;
     } else {
         let inputs = harness.plan().input_topics();
         let input = inputs.first().copied().filter(|_| step == FaultApi::Fetch);
-        *fault = Some(inject(harness, errors, input).await?);
+        injection.inject(harness, input).await?;
         harness.feed(Input::Burst)?;
-        wait_for_step(harness, step, Load::Steady, |harness| {
-            has_been_used(harness, *fault)
-        })
-        .await?;
+        let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
+        wait_for_step(harness, step, Load::Steady, has_hit).await?;
     }
     if [FaultApi::Heartbeat, FaultApi::ConsumerGroupHeartbeat].contains(&step) {
-        // The service may have records in hand, and react only at its next poll.
+        // The service may have unfinished records, and react only at its next poll.
         harness.pass_time(Load::Steady, MOMENT).await?;
     }
     harness.relays().iter().for_each(DependencyRelay::heal);
@@ -173,30 +154,38 @@ async fn under_load(
 /// overtake its retry.
 pub(super) async fn fail_first_of_queue(
     harness: &mut Harness<'_>,
-    errors: &ErrorSequence,
+    injection: &mut Injection<'_>,
     topic: Option<&str>,
-    fault: &mut Option<FaultId>,
 ) -> Outcome {
     let step = FaultApi::Produce;
     let hold = hit_request(harness, step, ClientEffect::HoldRequests(step)).await?;
     harness.pass_time(Load::Steady, MOMENT).await?;
-    *fault = Some(inject(harness, errors, topic).await?);
+    injection.inject(harness, topic).await?;
     harness.release(hold).await?;
-    let is_used = |harness: &Harness<'_>| has_been_used(harness, *fault);
-    if !harness.wait(Load::Steady, MOMENT, is_used).await? {
-        // The error may need a batch of several records.
-        harness.feed(Input::Burst)?;
-        wait_for_step(harness, step, Load::Steady, is_used).await?;
+    let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
+    // An error for a batch gets its next chance from the burst that follows. A service may never send such a batch again.
+    if !harness.wait(Load::Steady, MOMENT, has_hit).await? && !needs_batch(injection.errors.first())
+    {
+        wait_for_step(harness, step, Load::Steady, has_hit).await?;
     }
     Ok(())
 }
 
+async fn at_rebalance(harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
+    let rebalance = KafkaError::all_of(FaultApi::Heartbeat)
+        .find(|error| error.situation == Situation::Rebalance)
+        .expect("the table has such an error for Heartbeat");
+    injection.inject(harness, None).await?;
+    harness.hold(rebalance.effect(None, Some(1))).await?;
+    let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
+    harness
+        .wait_for("a rebalance", Load::Steady, has_hit)
+        .await
+        .map(drop)
+}
+
 /// The service gets no input until its client has good metadata again, because a send would fail in the meantime.
-async fn at_reconnect(
-    harness: &mut Harness<'_>,
-    errors: &ErrorSequence,
-    fault: &mut Option<FaultId>,
-) -> Outcome {
+async fn at_reconnect(harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
     let output = harness.regular_output().map(str::to_owned);
     let reset = harness.hold(ClientEffect::Reset).await?;
     harness
@@ -204,14 +193,10 @@ async fn at_reconnect(
             harness.activity().last_hit == Some(reset)
         })
         .await?;
-    *fault = Some(inject(harness, errors, output.as_deref()).await?);
+    injection.inject(harness, output.as_deref()).await?;
     harness.release(reset).await?;
-    if harness
-        .wait(Load::Idle, LOOKUP_TIMEOUT, |harness| {
-            has_been_used(harness, *fault)
-        })
-        .await?
-    {
+    let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
+    if harness.wait(Load::Idle, LOOKUP_TIMEOUT, has_hit).await? {
         harness.pass_time(Load::Idle, LOOKUP_TIMEOUT / 2).await?;
     }
     Ok(())

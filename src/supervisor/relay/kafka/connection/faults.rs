@@ -15,7 +15,7 @@ use crate::api::{
 };
 use crate::relay::kafka::denials::is_denied;
 use crate::relay::kafka::error_response::{self, Rejection};
-use crate::relay::kafka::error_state::make_true;
+use crate::relay::kafka::error_state::apply_to_cluster;
 use crate::relay::kafka::result_codes::result_codes;
 
 /// The properties of a request that decide whether a fault hits it.
@@ -88,9 +88,12 @@ impl ClientConnection {
             return Ok(None);
         };
         self.observer.note_rejection(fault, request, &rejection);
-        make_true(request, code, self.route.broker())
-            .await
-            .map_err(io::Error::other)?;
+        if let Err(error) = apply_to_cluster(request, code, self.route.broker()).await {
+            // The client gets no response, so the fault has not hit it.
+            let used_faults = &mut self.route.recorder.lock().activity.used_faults;
+            used_faults.retain(|used| *used != fault);
+            return Err(io::Error::other(error));
+        }
         Ok(Some(rejection))
     }
 
@@ -133,12 +136,16 @@ impl ClientConnection {
     ) -> Option<(FaultId, T)> {
         let mut result = None;
         self.route.faults.send_if_modified(|faults| {
+            let active: Vec<FaultId> = faults.iter().map(|active| active.id).collect();
             let used_up = faults.extract_if(.., |ActiveClientFault { id, fault, used }| {
                 let Some(filter) = fault.effect.filter() else {
                     return false;
                 };
                 if result.is_none()
                     && step.is_some_and(|step| step.matches(filter))
+                    && filter
+                        .after
+                        .is_none_or(|earlier| !active.contains(&earlier))
                     && self.is_hit_by(fault)
                 {
                     result = apply(&fault.effect).map(|value| (*id, value));

@@ -20,6 +20,13 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A service that exits this often in a row does not recover.
 const REPEATED_EXITS: usize = 2;
+const TRANSACTION_REQUESTS: [FaultApi; 5] = [
+    FaultApi::InitProducerId,
+    FaultApi::AddPartitionsToTxn,
+    FaultApi::AddOffsetsToTxn,
+    FaultApi::TxnOffsetCommit,
+    FaultApi::EndTxn,
+];
 /// The keys of an abort marker and of a commit marker.
 const MARKER_KEYS: [&str; 2] = ["\0\0\0\0", "\0\0\0\u{1}"];
 
@@ -38,7 +45,7 @@ pub(super) struct Sighting {
 
 /// A response with an error.
 #[derive(Clone, Copy)]
-struct Refusal {
+struct ErrorResponse {
     at: Duration,
     code: i16,
 }
@@ -68,13 +75,13 @@ impl<'a> ClientTraffic<'a> {
             .filter(|batch| batch.client == self.index)
     }
 
-    fn refusals(&self, api: FaultApi) -> impl DoubleEndedIterator<Item = Refusal> {
+    fn refusals(&self, api: FaultApi) -> impl DoubleEndedIterator<Item = ErrorResponse> {
         let incidents = self.traffic().incidents.iter();
         incidents.filter_map(move |incident| match incident.kind {
             IncidentKind::Error(refused, code)
                 if refused == api && incident.client == self.index =>
             {
-                Some(Refusal {
+                Some(ErrorResponse {
                     at: incident.at,
                     code,
                 })
@@ -88,6 +95,19 @@ impl<'a> ClientTraffic<'a> {
             .last_success
             .get(&api)
             .is_some_and(|success| success.at > time)
+    }
+
+    /// Whether such a request has had a result that the library passes on to the service: a success, or an error that
+    /// the library does not retry. A stall after that may be the service's own.
+    fn has_result_since(&self, api: FaultApi, time: Duration) -> bool {
+        let is_final = |refusal: &ErrorResponse| {
+            ResponseError::try_from_code(refusal.code).is_some_and(|error| !error.is_retriable())
+        };
+        self.has_succeeded_since(api, time)
+            || self
+                .refusals(api)
+                .filter(is_final)
+                .any(|refusal| refusal.at > time)
     }
 
     /// The times at which an instance of the service has ended in one of these ways.
@@ -196,20 +216,28 @@ pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting
 
 pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
     let exit = own.stall_after_coordinator_exit()?;
-    own.has_succeeded_since(FaultApi::FindCoordinator, exit)
-        .then(|| {
-            Sighting::new(
-                exit,
-                "its coordinator went down; it found the next one, but sent no request there",
-            )
-        })
+    let found = own
+        .client()
+        .last_success
+        .get(&FaultApi::FindCoordinator)?
+        .at;
+    let has_result = TRANSACTION_REQUESTS
+        .iter()
+        .any(|api| own.has_result_since(*api, found));
+    let event = "its coordinator went down; it found the next one, but completed no request there";
+    (found > exit && !has_result).then(|| Sighting::new(exit, event))
 }
 
 pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<Sighting> {
     let exit = own.stall_after_node_exit(FaultApi::TxnOffsetCommit)?;
-    own.has_succeeded_since(FaultApi::AddOffsetsToTxn, exit).then(|| {
-        Sighting::new(exit, "the coordinator of its group went down; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit followed")
-    })
+    let added = own
+        .client()
+        .last_success
+        .get(&FaultApi::AddOffsetsToTxn)?
+        .at;
+    let has_result = own.has_result_since(FaultApi::TxnOffsetCommit, added);
+    let event = "the coordinator of its group went down; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
+    (added > exit && !has_result).then(|| Sighting::new(exit, event))
 }
 
 pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> {

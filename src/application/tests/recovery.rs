@@ -173,9 +173,32 @@ fn a_coordinator_that_has_stopped_gracefully_can_cause_the_same_stall_as_a_kille
             .with_library("librdkafka 2.16.0")
             .succeeded(FaultApi::TxnOffsetCommit)
             .fault(Fault::Process(NodeId(node), ProcessFault::Stop))
+            .after(1)
             .succeeded(FaultApi::AddOffsetsToTxn)
             .alive_for(25)
     };
     hung(1).finds(&[Pending, LibraryDefect]);
     hung(2).finds(&[Pending]);
+}
+
+#[test]
+fn a_service_that_hangs_after_a_refused_request_is_not_excused_by_its_library() {
+    let hung = |software, error: Option<ResponseError>| {
+        let recovering = behind()
+            .with_library(software)
+            .succeeded(FaultApi::TxnOffsetCommit)
+            .node_stays_down()
+            .after(1)
+            .succeeded(FaultApi::AddOffsetsToTxn)
+            .succeeded(FaultApi::FindCoordinator);
+        match error {
+            Some(error) => recovering.refused(FaultApi::TxnOffsetCommit, error),
+            None => recovering,
+        }
+        .alive_for(25)
+    };
+    for software in ["librdkafka 2.16.0", "kafka-python 3.0.13"] {
+        hung(software, None).finds(&[Pending, LibraryDefect]);
+        hung(software, Some(ResponseError::UnknownMemberId)).finds(&[Pending]);
+    }
 }

@@ -19,7 +19,7 @@ DEFAULT_RULE = "orders -> invoices"
 ONCE = "orders => invoices"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
-JOBS = 3
+JOBS = 6
 
 
 class Mistake(NamedTuple):

@@ -28,7 +28,7 @@ FAILING_ROUNDS = {
 COUNT = "--expect=count(orders) == postgres:totals.orders"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
-JOBS = 3
+JOBS = 6
 
 
 def server_programs():

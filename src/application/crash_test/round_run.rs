@@ -27,11 +27,16 @@ const WRITING_STEPS: [FaultApi; 5] = [
 pub(super) async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     harness.mark(&format!("{ROUND_MARK} {round}"));
     let evidence = round.evidence();
+    let mut worst = RoundStatus::Passed;
     for _ in 0..MAX_TRIES {
         let began = harness.environment().traffic().await?.now;
-        try_once(harness, round).await?;
+        match try_once(harness, round).await {
+            // A stall of the library may have ended the round before its fault.
+            Err(RoundEnd::Status(warning @ RoundStatus::Warned(_))) => worst = warning,
+            other => other?,
+        }
         if has_evidence(harness, evidence, began) {
-            return Ok(());
+            return end_with(worst);
         }
         harness.mark(evidence.describe_absence());
     }

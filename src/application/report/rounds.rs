@@ -75,7 +75,7 @@ fn describe_outages(test: &CrashTestResult) -> Option<String> {
             let outage = result.outage?;
             let attempts = format_count(outage.attempts.into(), "attempt");
             Some(format!(
-                "{} s and {attempts} in {}",
+                "{} s in {} ({attempts} to write or connect)",
                 outage.time.as_secs(),
                 result.round
             ))
@@ -93,7 +93,8 @@ fn describe_outages(test: &CrashTestResult) -> Option<String> {
 pub(super) fn findings(test: &CrashTestResult) -> Vec<Finding> {
     let second_instance = test.second_instance.iter().map(|message| {
         Finding::new(FindingKind::SecondInstance, THIS_RUN, message)
-            .detail("if several instances run in production, even during a deployment, let them take a lock, and set `instances = 2` under [crash-test] in chronik.toml; a broken rule then fails the test")
+            .detail("if several instances run in production, even during a deployment, let them lock their work, for example with SELECT ... FOR UPDATE SKIP LOCKED")
+            .detail("with --instances 2, or `instances = 2` under [crash-test] in chronik.toml, a broken rule fails the test; only a rule with `=>` forbids duplicates")
     });
     let defects = test.defects.iter().map(FoundDefect::finding);
     defects
@@ -107,7 +108,7 @@ fn untested(test: &CrashTestResult) -> Vec<Finding> {
     let remedy = if test.not_run.iter().any(|round| round.is_kill_after_write()) {
         "add kill-after-write to --only, because that round checks this; the results of the other rounds still count"
     } else {
-        "if the service writes there over TCP, name the address of the server with --dependency"
+        "if the service writes there over TCP, name the address of the server with --dependency; if only your feed command writes there, nothing is missing"
     };
     let stores = test.untested_stores.iter().map(|side| {
         finding(format!(

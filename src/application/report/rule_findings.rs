@@ -82,11 +82,7 @@ pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Fin
                 .detail(format!("{first}: committed {:.1} ms early", millis(by)))
                 .detail(EARLY_COMMIT_ADVICE)
         }
-        RuleProblem::Undecided(doubt) => Finding::new(
-            FindingKind::Undecided,
-            &matching.rule.to_string(),
-            reason(matching, doubt),
-        ),
+        RuleProblem::Undecided(doubt) => undecided(matching, doubt),
     }
 }
 
@@ -271,7 +267,7 @@ fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Find
         .filter(|fetch| matching.recording.is_input(&fetch.partition))
         .all(|fetch| clients[fetch.client].reads_committed);
     let advice = if reads_committed {
-        "the input is in an aborted transaction; the consumer asks for read_committed, so its library returns aborted records all the same, as kafka-go does"
+        "the input is in an aborted transaction; the consumer asks for read_committed, so its library returns aborted records all the same"
     } else {
         "the input is in an aborted transaction: set isolation.level=read_committed in the consumer"
     };
@@ -401,6 +397,17 @@ fn advice(repair: Repair) -> &'static str {
     }
 }
 
+fn undecided(matching: &Matching<'_>, doubt: Doubt) -> Finding {
+    let rule = matching.rule.to_string();
+    let finding = Finding::new(FindingKind::Undecided, &rule, reason(matching, doubt));
+    match doubt {
+        Doubt::ManualChange => finding
+            .detail("repeat the test without that change")
+            .detail("a stored cluster remembers the change until `chronik-dev reset`, which deletes all topics"),
+        _ => finding,
+    }
+}
+
 fn describe_change(change: &ManualChange) -> String {
     match change {
         ManualChange::Produce(topic) => format!("produce to {topic} in the browser page"),
@@ -428,7 +435,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
             "retention, compaction or a deletion has removed records before the check".into()
         }
         Doubt::ManualChange => format!(
-            "a user has asked to {}, so the result may not be the application's own; repeat the test without that change; a stored cluster remembers it until `chronik-dev reset`, which deletes all topics",
+            "a user has asked to {}, so the result may not be the application's own",
             manual_changes::find(matching).map_or_else(String::new, describe_change)
         ),
         Doubt::RepeatedIds => format!(

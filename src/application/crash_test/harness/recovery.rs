@@ -60,16 +60,16 @@ impl Harness<'_> {
     /// Restarts the service, and lets it catch up. Later checks ignore all records and traffic up to that point.
     pub(crate) async fn start_over(&mut self) -> Outcome {
         self.kill_and_restart().await?;
-        self.forget_the_past().await?;
+        self.ignore_earlier_records().await?;
         // The service repeats its uncommitted work first, so those outputs precede the outputs of these inputs.
         self.feed(Input::Burst)?;
         self.wait_for_outputs().await?;
         self.pass_time(Load::Idle, 2 * MOMENT).await?;
-        self.forget_the_past().await?;
+        self.ignore_earlier_records().await?;
         self.catch_up().await
     }
 
-    async fn forget_the_past(&mut self) -> Outcome {
+    async fn ignore_earlier_records(&mut self) -> Outcome {
         self.wait_for("the feed", Load::Idle, Self::is_fed).await?;
         let now = self.check().await?.recording.traffic.now;
         self.checker.ignore_everything_before(now);

@@ -55,7 +55,7 @@ async fn kill(harness: &mut Harness<'_>, node: NodeId) -> Outcome {
     harness.pass_time(Load::Steady, outage + MOMENT).await?;
     if !has_failed_over(harness, node, partitions).await? {
         return Err(RoundEnd::not_tested(
-            "the cluster cannot serve while one broker is down; give each topic three replicas, and a min.insync.replicas of at most 2",
+            "the other brokers did not take over from the killed one in time; give each topic three replicas, and a min.insync.replicas of at most 2",
         ));
     }
     harness.catch_up().await

@@ -35,7 +35,7 @@ async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
     record_fault(harness, dependency, DependencyFault::Up).await?;
 
     harness.catch_up().await?;
-    if relay.message_count() == messages {
+    if relay.message_count() == messages || relay.failures() == failures {
         return Err(missed_dependency(harness, dependency));
     }
     Ok(())

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
+use chronik_supervisor::traffic::{FaultPeriod, FetchedRange, IncidentKind, Traffic};
 use chronik_supervisor::{Fault, FaultApi, ProcessFault, ServiceFault};
 use kafka_protocol::ResponseError;
 
@@ -108,6 +108,13 @@ impl RoundTraffic<'_> {
             .filter(|period| period.began >= self.began)
     }
 
+    fn fetches(&self) -> impl Iterator<Item = &FetchedRange> {
+        self.traffic()
+            .fetches
+            .iter()
+            .filter(|fetch| fetch.at >= self.began)
+    }
+
     /// A service without an input topic has no commits, and the rounds hold its writes instead.
     fn has_interrupted_work(&self, period: &FaultPeriod) -> bool {
         if !matches!(
@@ -142,12 +149,7 @@ impl RoundTraffic<'_> {
     }
 
     fn has_fetched_aborted_input(&self) -> bool {
-        let mut fetches = self
-            .traffic()
-            .fetches
-            .iter()
-            .filter(|fetch| fetch.at >= self.began);
-        fetches.any(|fetch| {
+        self.fetches().any(|fetch| {
             let log = self.recording.topics.logs.get(&fetch.partition);
             let mut batches = log.into_iter().flat_map(|log| &log.batches);
             batches.any(|batch| {
@@ -157,12 +159,7 @@ impl RoundTraffic<'_> {
     }
 
     fn has_fetched_bad_input(&self) -> bool {
-        let mut fetches = self
-            .traffic()
-            .fetches
-            .iter()
-            .filter(|fetch| fetch.at >= self.began);
-        fetches.any(|fetch| {
+        self.fetches().any(|fetch| {
             let bad = self.recording.topics.bad_inputs.get(&fetch.partition);
             bad.is_some_and(|offsets| offsets.range(fetch.offsets.clone()).next().is_some())
         })

@@ -77,7 +77,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: DEPENDENCY_OUTAGE,
-        description: "The dependency was unreachable for at least 15 s, or until the service exited or wrote a dead letter, and then for 5 s under load.",
+        description: "The dependency was unreachable until the service exited, wrote a dead letter, or had retried for the time of --outage. It then stayed unreachable for 5 s while more inputs arrived.",
         needs: &[Dependency],
         selection: Selection::Default,
         evidence: Evidence::DependencyHit,
@@ -227,7 +227,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "produce-outage",
-        description: "Each produce request got a retriable error, for at least 15 s, or until the service exited or wrote a dead letter.",
+        description: "Each produce request got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestHit,
@@ -247,7 +247,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "burst",
-        description: "Many inputs arrived at once. The first batch of outputs got no response, and the batches of a second burst got a retriable error for 15 s.",
+        description: "Many inputs arrived at once. The first batch of outputs got no response, and the batches of a second burst got a retriable error for the time of --outage.",
         needs: &[Step(Fetch), Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestHit,

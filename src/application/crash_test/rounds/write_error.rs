@@ -40,8 +40,14 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
             first_statements.entry(statement).or_insert(sample);
         }
     }
+    let failures = harness.relays()[dependency].failures();
     for (statement, sample) in first_statements {
         reject_until_reaction(harness, dependency, statement, sample).await?;
+    }
+    if max_statements > 0 && harness.relays()[dependency].failures() == failures {
+        return Err(RoundEnd::missed(
+            "no statement came a second time, so the test could not fail one at each attempt",
+        ));
     }
     let has_hit_batch = reject_within_batch(harness, dependency, max_statements).await?;
     if !has_hit_batch && max_statements == 0 {

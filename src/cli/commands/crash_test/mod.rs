@@ -14,7 +14,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use chronik_application::VerdictOptions;
-use chronik_application::crash_test::{Dependency, FeedPlan, PARTITIONS, Round};
+use chronik_application::crash_test::{Dependency, FeedPlan, MIN_OUTAGE, PARTITIONS, Round};
 use chronik_model::rule::Rule;
 use chronik_model::{Capability, defaults, parse_duration};
 use chronik_project::Project;
@@ -221,6 +221,13 @@ impl Args {
             return Err(Failure::usage(format!(
                 "--first-id can be at most {MAX_FIRST_ID}"
             )));
+        }
+        if self.outage.is_some_and(|outage| outage < MIN_OUTAGE) {
+            let seconds = MIN_OUTAGE.as_secs();
+            return Err(
+                Failure::usage(format!("--outage must be at least {seconds}s"))
+                    .fact("a shorter fault can end before a service gives up on a record"),
+            );
         }
         if self.first_id.is_some() && self.verdict.expect.is_empty() {
             return Err(Failure::usage("--first-id needs a rule")

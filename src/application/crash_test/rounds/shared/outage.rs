@@ -73,15 +73,18 @@ pub(crate) async fn wait_for_reaction(
         if harness.instances().exits > exits || has_written_dead_letters(harness).await? {
             return Ok(Duration::ZERO);
         }
-        if std::mem::replace(&mut seen, failures(harness)) < seen {
+        if failures(harness) > seen {
+            seen = failures(harness);
             attempts.note_failure(began.elapsed());
         }
         harness.pass_time(Load::Idle, ATTEMPT_WINDOW / 2).await?;
     }
-    harness.notes_mut().outage = Some(SurvivedOutage {
-        time: began.elapsed(),
-        attempts: attempts.count,
-    });
+    if attempts.count > 0 {
+        harness.notes_mut().outage = Some(SurvivedOutage {
+            time: began.elapsed(),
+            attempts: attempts.count,
+        });
+    }
     let next_attempt = attempts.last + BACKOFF_GROWTH * attempts.longest_pause;
     Ok(next_attempt.saturating_sub(began.elapsed()))
 }

@@ -98,8 +98,13 @@ const TABLE: [Row; 68] = [
 /// Bugs that are tested with all of `scenario all`. Only its last scenarios detect them.
 const THROUGH_ALL: [&str; 2] = ["group-offset-rewinds", "fetch-past-high-watermark"];
 
-/// Bugs that give one term two leaders. openraft's own assertions may notice that too, and then end the node.
-const VOTES_TWICE: [&str; 2] = ["vote-after-disk-loss", "returning-replica-votes"];
+/// Bugs that give one term two leaders, or a new leader a log without some committed entries. openraft's own assertions may
+/// notice that too, and then end the node.
+const BREAKS_RAFT: [&str; 3] = [
+    "ack-before-sync",
+    "vote-after-disk-loss",
+    "returning-replica-votes",
+];
 
 /// Time limit of a row.
 const WITHIN: Duration = Duration::from_mins(1);
@@ -142,11 +147,12 @@ fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
     let user = User::new();
     let (code, envelope) = user.json(&words);
     let took = began.elapsed();
-    if VOTES_TWICE.contains(bug) {
-        let panics = user.take_panics();
-        let are_of_openraft = panics.lines().all(|panic| panic.contains("/openraft-"));
-        assert!(are_of_openraft, "{bug}: {panics}");
-    }
+    let panics = user.take_panics();
+    let is_expected = |panic: &str| BREAKS_RAFT.contains(bug) && panic.contains("/openraft-");
+    assert!(
+        panics.lines().all(is_expected),
+        "{bug} in {scenario}: {panics}"
+    );
     let broken = broken(&envelope);
     let seconds = took.as_secs_f64();
     let line = format!("{bug} in {scenario}: exit {code} after {seconds:.1} s, {broken:?}");

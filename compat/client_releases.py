@@ -74,7 +74,7 @@ EARLY_FLUSH = Defect(
     "commits before a split batch is acked", "https://issues.apache.org/jira/browse/KAFKA-19479", "KAFKA-19479"
 )
 OFFSET_FETCH_STALL = Defect("stalls after NOT_COORDINATOR for OffsetFetch", f"{LIBRDKAFKA}/issues/5586", "/5586")
-SEND_OFFSETS_HANG = Defect("hangs when the group's coordinator stays down", f"{LIBRDKAFKA}/issues/5511", "/551[12]")
+SEND_OFFSETS_HANG = Defect("hangs after it has lost the group's coordinator", f"{LIBRDKAFKA}/issues/5511", "/551[12]")
 BATCH_NOT_REBUILT = Defect("cannot rebuild a large batch for a retry", f"{LIBRDKAFKA}/pull/4750", "/47(50|36)")
 SEQUENCE_RESET = Defect("loses records after stale Metadata", f"{LIBRDKAFKA}/pull/3672", "/3672")
 EMPTY_ABORT = Defect(

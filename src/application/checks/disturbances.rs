@@ -22,7 +22,7 @@ const UNAVAILABLE: [ResponseError; 5] = [
 ];
 
 /// The excused times, ordered by their start. They include the wait for the open transaction of another instance.
-pub(super) fn disturbances(traffic: &Traffic) -> impl Iterator<Item = Range<Duration>> {
+pub(crate) fn disturbances(traffic: &Traffic) -> impl Iterator<Item = Range<Duration>> {
     let open_transaction = traffic.offsets_unstable_at.map(|end| Duration::ZERO..end);
     open_transaction.into_iter().chain(of_faults(traffic))
 }

@@ -2,7 +2,7 @@
 
 pub(crate) mod amount;
 mod counts;
-mod disturbances;
+pub(crate) mod disturbances;
 mod duplicates;
 mod early_commit;
 mod evidence;

@@ -9,6 +9,7 @@ use kafka_protocol::ResponseError;
 
 use crate::Recording;
 use crate::checks::FirstBatchBySequence;
+use crate::checks::disturbances::disturbances;
 use crate::fault::KAFKA_OUTAGE;
 use crate::finding::{Finding, FindingKind};
 use crate::outcome::BatchState;
@@ -228,16 +229,22 @@ pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Opti
     (found > exit && !has_result).then(|| Sighting::new(exit, event))
 }
 
+/// One call of the library sends both requests, so a service cannot stall between them by itself. The library loses its
+/// coordinator if that node exits, but also if all connections are reset.
 pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<Sighting> {
-    let exit = own.stall_after_node_exit(FaultApi::TxnOffsetCommit)?;
     let added = own
         .client()
         .last_success
         .get(&FaultApi::AddOffsetsToTxn)?
         .at;
-    let has_result = own.has_result_since(FaultApi::TxnOffsetCommit, added);
-    let event = "the coordinator of its group went down; its next AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
-    (added > exit && !has_result).then(|| Sighting::new(exit, event))
+    let faults_ended = disturbances(own.traffic())
+        .map(|excused| excused.end)
+        .max()?;
+    let silence = faults_ended.saturating_sub(added) + RECONNECT_TIMEOUT;
+    let is_hung =
+        own.is_stalled(added, silence) && !own.has_result_since(FaultApi::TxnOffsetCommit, added);
+    let event = "its AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
+    is_hung.then(|| Sighting::new(added, event))
 }
 
 pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> {

@@ -106,7 +106,7 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
         library: Librdkafka,
         since: Release(2, 10, 0),
         repaired_in: None,
-        behavior: "hangs in send_offsets_to_transaction after the coordinator of the group has died",
+        behavior: "hangs in send_offsets_to_transaction after it has lost its connection to the coordinator of the group",
         harm: Stall,
         report: Some("https://github.com/confluentinc/librdkafka/issues/5511"),
         workaround: Some(

@@ -1,7 +1,7 @@
 //! What a client must do after a fault: resume at its committed offset, and go on without a broker that stays down.
 //! Some known defects of libraries break these rules.
 
-use chronik_supervisor::FaultApi;
+use chronik_supervisor::{ClientEffect, ClientFault, FaultApi};
 use kafka_protocol::ResponseError;
 
 use super::*;
@@ -167,18 +167,23 @@ fn a_stall_that_a_later_release_repairs_is_an_error() {
 }
 
 #[test]
-fn a_coordinator_that_has_stopped_gracefully_can_cause_the_same_stall_as_a_killed_one() {
-    let hung = |node| {
+fn a_stall_between_two_requests_of_one_call_is_a_defect_of_the_library() {
+    let added = || {
         behind()
             .with_library("librdkafka 2.16.0")
-            .succeeded(FaultApi::TxnOffsetCommit)
-            .fault(Fault::Process(NodeId(node), ProcessFault::Stop))
-            .after(1)
+            .fault(Fault::Client(ClientFault::for_all(ClientEffect::Reset)))
             .succeeded(FaultApi::AddOffsetsToTxn)
-            .alive_for(25)
     };
-    hung(1).finds(&[Pending, LibraryDefect]);
-    hung(2).finds(&[Pending]);
+    added().alive_for(20).finds(&[Pending, LibraryDefect]);
+    added()
+        .succeeded(FaultApi::TxnOffsetCommit)
+        .alive_for(20)
+        .finds(&[Pending]);
+    // The fault has not ended, and may hold the request.
+    added()
+        .with(|run| run.traffic.faults[0].ended = None)
+        .alive_for(20)
+        .finds(&[Pending]);
 }
 
 #[test]

@@ -23,6 +23,7 @@ pub(super) fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem
         .find(|batch| Some(&batch.partition) == outputs[0][0].partition);
     let repair = match batch.map(|batch| batch.transactional) {
         _ if !matching.topics.bad_inputs.is_empty() => Some(Repair::IdempotentWrite),
+        Some(_) if matching.rule.input.is_store() => Some(Repair::LockRows),
         Some(true) if !has_offsets_in_transactions => Some(Repair::OffsetsInTransaction),
         Some(false) => Some(Repair::Transactions),
         None => Some(Repair::IdempotentWrite),

@@ -79,6 +79,7 @@ pub(crate) enum Repair {
     RetryWrite,
     SkipOnlyBadRecord,
     Outbox,
+    LockRows,
 }
 
 /// Why a rule proves nothing.

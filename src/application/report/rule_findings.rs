@@ -388,7 +388,11 @@ fn advice(repair: Repair) -> &'static str {
         Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
         Repair::Outbox => {
             "the service may have given up on these records, or never sent them; it must send each record until Kafka has acknowledged it, \
-             so check its timeouts and the result of each send; to survive a crash too, it must keep unsent records in an outbox table"
+             so check its timeouts and the result of each send; if it has no outbox table yet, it needs one to survive a crash too"
+        }
+        Repair::LockRows => {
+            "two instances must lock the rows that they send, for example with SELECT ... FOR UPDATE SKIP LOCKED; \
+             a crash repeats a row even then, so use '->' (at least once) in the rule for all other rounds"
         }
         Repair::Transactions => {
             "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"

@@ -391,8 +391,8 @@ fn advice(repair: Repair) -> &'static str {
              so check its timeouts and the result of each send; if it has no outbox table yet, it needs one to survive a crash too"
         }
         Repair::LockRows => {
-            "two instances must lock the rows that they send, for example with SELECT ... FOR UPDATE SKIP LOCKED; \
-             a crash repeats a row even then, so use '->' (at least once) in the rule for all other rounds"
+            "a relay repeats a row after a crash or a timeout, so its rule is usually '->' (at least once); \
+             if two instances have sent the same rows, lock the rows, for example with SELECT ... FOR UPDATE SKIP LOCKED"
         }
         Repair::Transactions => {
             "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"

@@ -147,7 +147,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: SECOND_INSTANCE,
-        description: "A second member of the group took over partitions, and gave them back. For a service without a group, a second instance ran beside the first.",
+        description: "A second member of the group took over partitions, and gave them back, also while writes were held. For a service without a group, the test held the requests of one instance, and then those of two, until each had polled.",
         needs: &[SeveralPartitions],
         selection: Selection::Default,
         evidence: Evidence::OtherInstance,

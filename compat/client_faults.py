@@ -1,7 +1,7 @@
 """Runs `crash-test` on a correct service for each release of client_releases.py, and writes docs/client-libraries.md.
 
-The command names no fault. It must find the defects of the release, and no other failure. RUNS=N repeats each case.
-REPORTS=DIR keeps the folder in which each case has run.
+The command names no fault. It must find the defects of the release. A current or repaired release must have no other
+failure. RUNS=N repeats each case. REPORTS=DIR keeps the folder in which each case has run.
 """
 
 import json
@@ -13,7 +13,7 @@ import threading
 from functools import cache, partial
 from pathlib import Path
 
-from client_releases import RELEASES
+from client_releases import CURRENT, RELEASES
 from registries import HERE, INSTALLED, INSTALLING, PROGRAMS
 
 PAGE = HERE.parent / "docs/client-libraries.md"
@@ -35,7 +35,7 @@ VERDICTS = {0: "PASS", 1: "FAIL", 7: "UNKNOWN"}
 WRITING = threading.Lock()
 QUICK = None
 # The cases mostly wait.
-JOBS = 3
+JOBS = 6
 
 
 @cache
@@ -88,6 +88,9 @@ def judge(release, verdict, data):
     defects = found(release, data)
     missed = [defect.summary for defect in release.defects if defect not in defects]
     assert not missed, f"not found: {'; '.join(missed)}\n{data['text']}"
+    if release.defects and release not in CURRENT:
+        # An old release may have further defects, which a later round finds. The table shows that round.
+        return
     is_explained = any(ends_at(data, defect) for defect in defects)
     for finding in data["findings"]:
         if finding["kind"] == "library-defect":

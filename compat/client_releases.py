@@ -80,6 +80,15 @@ SEQUENCE_RESET = Defect("loses records after stale Metadata", f"{LIBRDKAFKA}/pul
 EMPTY_ABORT = Defect(
     "mishandles an empty aborted transaction", f"{LIBRDKAFKA}/commit/140eb1169", "abort", "aborted-input"
 )
+LOADING_STALL = Defect(
+    "stalls after COORDINATOR_LOAD_IN_PROGRESS", f"{LIBRDKAFKA}/pull/4030", "/4030", "retry-offset-fetch"
+)
+OLD_LIST_OFFSETS = Defect(
+    "cannot ask a broker of Kafka 4 for the start of a partition",
+    "https://cwiki.apache.org/confluence/display/KAFKA/KIP-896%3A+Remove+old+client+protocol+API+versions+in+Kafka+4.0",
+    "ListOffsets",
+    "no-offsets",
+)
 REPEATED_SEQUENCE = Defect(
     "repeats sequence numbers after an error", "https://github.com/IBM/sarama/pull/3362", "/3362"
 )
@@ -135,10 +144,10 @@ PAIRS = [
     Release(STREAMS, "3.9.1", False, (EARLY_FLUSH,)),
     Release(CONFLUENT, "2.4.0", False, (BATCH_NOT_REBUILT,), (OFFSET_FETCH_STALL,)),
     Release(CONFLUENT, "2.5.0", False, (), (OFFSET_FETCH_STALL,)),
-    Release(OLD_CONFLUENT, "1.8.2", False, (SEQUENCE_RESET,), (OFFSET_FETCH_STALL,)),
-    Release(OLD_CONFLUENT, "1.9.2", False, (), (OFFSET_FETCH_STALL,)),
+    Release(OLD_CONFLUENT, "1.8.2", False, (SEQUENCE_RESET,), (OFFSET_FETCH_STALL, LOADING_STALL)),
+    Release(OLD_CONFLUENT, "1.9.2", False, (), (OFFSET_FETCH_STALL, LOADING_STALL)),
     Release(OLDEST_CONFLUENT, "1.6.1", True, (EMPTY_ABORT,), (OFFSET_FETCH_STALL, SEQUENCE_RESET)),
-    Release(OLDEST_CONFLUENT, "1.7.0", True, (), (OFFSET_FETCH_STALL, SEQUENCE_RESET)),
+    Release(OLDEST_CONFLUENT, "1.7.0", True, (), (OFFSET_FETCH_STALL, SEQUENCE_RESET, OLD_LIST_OFFSETS)),
     Release(SARAMA, "1.45.2", False, (REPEATED_SEQUENCE,)),
     Release(SARAMA, "1.61.1", False),
     Release(AIOKAFKA, "0.12.0", True, (DEAD_COORDINATOR,)),

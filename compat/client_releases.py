@@ -100,10 +100,13 @@ LONE_MARKER = Defect(
     "crashes at a lone abort marker", "https://github.com/aio-libs/aiokafka/issues/781", "/781", "aborted-input"
 )
 DROPPED_REQUEST = Defect(
-    "a transaction hangs when its coordinator dies", f"{OUR_REPORTS}/kafka_python_transaction.md", "transaction"
+    "a transaction hangs when its coordinator dies", f"{OUR_REPORTS}/kafka_python_transaction.md", "drops a request"
 )
 LOST_ASSIGNMENT = Defect(
     "does not apply the assignment of a second join", f"{OUR_REPORTS}/kafka_python_assignment.md", "assignment"
+)
+FORGOTTEN_BATCH = Defect(
+    "a send gets no result after its transaction has timed out", f"{OUR_REPORTS}/kafka_python_timeout.md", "timed out"
 )
 MARKER_AS_RECORD = Defect(
     "returns markers as records", "https://github.com/dpkp/kafka-python/pull/2499", "/2499", "aborted-input"
@@ -132,7 +135,7 @@ CURRENT = [
     Release(AIOKAFKA, "0.15.0", False, (IGNORED_ERROR,)),
     Release(AIOKAFKA, "0.15.0", True, (IGNORED_ERROR,)),
     Release(KAFKA_PYTHON, "3.0.13", False, (), (LOST_ASSIGNMENT,)),
-    Release(KAFKA_PYTHON, "3.0.13", True, (DROPPED_REQUEST,), (LOST_ASSIGNMENT,)),
+    Release(KAFKA_PYTHON, "3.0.13", True, (DROPPED_REQUEST,), (LOST_ASSIGNMENT, FORGOTTEN_BATCH)),
     Release(KAFKAJS, "2.2.4", False),
     Release(KAFKAJS, "2.2.4", True),
     Release(PLATFORMATIC, "2.15.0", False),

@@ -1,5 +1,6 @@
 //! The traffic by which each known defect shows. A signature must not match a mistake of the service.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::ErrorCode;
@@ -245,6 +246,27 @@ pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option
         own.is_stalled(added, silence) && !own.has_result_since(FaultApi::TxnOffsetCommit, added);
     let event = "its AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
     is_hung.then(|| Sighting::new(added, event))
+}
+
+pub(super) fn forgets_batch_after_epoch_bump(own: &ClientTraffic<'_>) -> Option<Sighting> {
+    let fenced = own
+        .batches()
+        .rfind(|batch| error_of(batch) == Some(ResponseError::InvalidProducerEpoch))?;
+    let mut last_batches = BTreeMap::new();
+    for batch in own.batches() {
+        last_batches.insert(&batch.partition, batch);
+    }
+    let forgotten = last_batches.into_values().find(|batch| {
+        batch.producer == fenced.producer
+            && error_of(batch).is_some_and(|error| error.is_retriable())
+    })?;
+    let is_hung = own.has_succeeded_since(FaultApi::InitProducerId, fenced.ended)
+        && own.is_stalled(fenced.ended, RECONNECT_TIMEOUT);
+    let event = format!(
+        "it got INVALID_PRODUCER_EPOCH and raised its epoch, but never repeated a batch for {}",
+        forgotten.partition
+    );
+    is_hung.then(|| Sighting::new(fenced.ended, &event))
 }
 
 pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> {

@@ -74,6 +74,16 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
     },
     KnownDefect {
         library: KafkaPython,
+        since: Release(3, 0, 0),
+        repaired_in: None,
+        behavior: "neither sends nor fails its waiting batches after their transaction has timed out",
+        harm: Stall,
+        report: None,
+        workaround: Some("wait for the result of a send with a timeout, and exit if that expires"),
+        signature: signatures::forgets_batch_after_epoch_bump,
+    },
+    KnownDefect {
+        library: KafkaPython,
         since: FIRST,
         repaired_in: Some(Release(2, 1, 0)),
         behavior: "returns the markers of transactions as records",

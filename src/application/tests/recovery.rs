@@ -207,3 +207,31 @@ fn a_service_that_hangs_after_a_refused_request_is_not_excused_by_its_library() 
         hung(software, Some(ResponseError::UnknownMemberId)).finds(&[Pending]);
     }
 }
+
+#[test]
+fn a_stall_after_a_new_epoch_is_a_defect_of_the_library_only_if_a_batch_was_left_without_a_result()
+{
+    let fail = |run: Run, index, error: ResponseError| {
+        let result = BatchResult::Unacked {
+            error: Some(error.code()),
+            digests: Vec::new(),
+        };
+        run.sent("b", result).last(|batch| {
+            batch.transactional = true;
+            batch.partition.index = index;
+        })
+    };
+    let hung = |fenced_partition| {
+        let run = behind().with_library("kafka-python 3.0.13");
+        let waiting = fail(run, 0, ResponseError::NotEnoughReplicas);
+        fail(
+            waiting,
+            fenced_partition,
+            ResponseError::InvalidProducerEpoch,
+        )
+        .succeeded(FaultApi::InitProducerId)
+        .alive_for(20)
+    };
+    hung(1).finds(&[Pending, LibraryDefect]);
+    hung(0).finds(&[Pending]);
+}

@@ -2,8 +2,12 @@
 
 use std::ffi::OsString;
 use std::io::{self, Write};
+use std::time::Duration;
 
-use chronik_supervisor::{ControlError, ProcessGroup, StdoutTarget, UserCommand};
+use chronik_model::without_passwords;
+use chronik_supervisor::{ControlError, ProcessGroup, StdoutTarget, UserCommand, shell_output};
+
+use crate::CheckError;
 
 /// How to start the user's command.
 pub struct CommandSpec {
@@ -69,4 +73,46 @@ pub(crate) fn borrow_names(variables: &[(String, String)]) -> Vec<(&str, String)
         .iter()
         .map(|(name, value)| (name.as_str(), value.clone()))
         .collect()
+}
+
+/// The last line of a program's output that names an error, and is neither a stack frame nor of a harmless log level.
+pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Option<&'a str> {
+    lines.rfind(|line| {
+        let lowercase = line.to_lowercase();
+        let names_error = ["error", "exception", "fatal", "panic"]
+            .iter()
+            .any(|word| lowercase.contains(word));
+        let is_harmless = line
+            .split_whitespace()
+            .any(|word| ["INFO", "DEBUG"].contains(&word));
+        names_error && !is_harmless && !line.starts_with(char::is_whitespace)
+    })
+}
+
+/// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
+/// exits with an error, or takes more than a minute.
+pub(crate) async fn run_command(
+    command: &str,
+    variables: &[(String, String)],
+) -> Result<String, CheckError> {
+    let variables = &borrow_names(variables);
+    let failed = |why: String| CheckError::Command {
+        command: without_passwords(command),
+        why: without_passwords(&why),
+    };
+    let output = tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables))
+        .await
+        .map_err(|_elapsed| failed("it did not end within a minute".into()))?
+        .map_err(|error| failed(error.to_string()))?;
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!(
+            "{}: {}",
+            output.status,
+            last_error(errors.lines())
+                .or(errors.lines().last())
+                .unwrap_or_default()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

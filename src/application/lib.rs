@@ -33,14 +33,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use topics::TopicReader;
 
-pub use self::command::{CommandSpec, RunnerError};
+pub use self::command::{CommandSpec, RunnerError, last_error};
 pub use self::crash_test::LOG_MARK;
 use self::finding::{Finding, FindingKind, Severity};
 use self::outcome::Topics;
 pub use self::postgres::{PostgresError, PostgresSettings};
 use self::round::CrashTestResult;
 use self::run::RequestedFault;
-pub use self::topics::{CheckError, last_error};
+pub use self::topics::CheckError;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct VerdictOptions {
@@ -57,6 +57,9 @@ pub struct VerdictOptions {
     pub failed_with: Option<i32>,
     /// The exit code of the application's command, if SIGINT or SIGTERM interrupted it.
     pub interrupted_with: Option<i32>,
+    /// Whether the verdict is for everything that one command has done, as in `run`.
+    #[serde(default)]
+    pub covers_whole_command: bool,
     /// Whether the test keeps the application running. A consumer that has stopped is then the application's mistake.
     #[serde(default)]
     pub is_supervised: bool,

@@ -9,18 +9,19 @@ use chronik_client::bootstrap::BootstrapError;
 use chronik_client::consumer::partition_data;
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
 use chronik_client::{BrokerAddress, ErrorCode, bootstrap};
+use chronik_model::ClusterSpec;
 use chronik_model::rule::{Rule, Side};
-use chronik_model::{ClusterSpec, without_passwords};
 use chronik_protocol::records::{Batches, Record, records};
 use chronik_registry::client::{Decoder, RegistryClient};
 use chronik_supervisor::traffic::{Partition, Traffic};
 use chronik_supervisor::wait::TimedOut;
 use chronik_supervisor::wait::{Unmet, poll_until, unmet};
-use chronik_supervisor::{ClusterHandle, ControlError, shell_output};
+use chronik_supervisor::{ClusterHandle, ControlError};
 use futures::future::join_all;
 use tokio::time::Instant;
 
 use super::outcome::{PartitionLog, Topics};
+use crate::command::run_command;
 use crate::postgres::{PostgresError, PostgresSettings};
 
 /// Topics are quiet when their ends stay the same for this long. Consumers wait as long in a fetch.
@@ -193,6 +194,7 @@ impl TopicReader {
             self.read_logs(topics, traffic, rules).await
         })
         .await?;
+        self.confirm_deletions(traffic).await?;
         self.list(
             rules.iter().flat_map(|rule| &rule.outputs),
             topics,
@@ -205,6 +207,19 @@ impl TopicReader {
             return Err(CheckError::Reset);
         }
         traffic.manual_changes = latest.manual_changes;
+        Ok(())
+    }
+
+    /// Removes the unconfirmed deletions whose topics are gone, or have been created again.
+    async fn confirm_deletions(&self, traffic: &mut Traffic) -> Result<(), CheckError> {
+        if !traffic.unconfirmed_deletions.is_empty() {
+            let fetch = async || self.fetch_metadata().await;
+            let view = poll_until("the topics can be listed", self.limit, fetch).await?;
+            traffic.unconfirmed_deletions.retain(|name, old_id| {
+                view.topic(name)
+                    .is_some_and(|topic| old_id.is_none() || topic.id == *old_id)
+            });
+        }
         Ok(())
     }
 
@@ -456,46 +471,4 @@ async fn is_compacted(broker: &Admin, topic: &str) -> Result<bool, Unmet> {
     Ok(policy
         .and_then(|policy| policy.value)
         .is_some_and(|policy| policy.contains("compact")))
-}
-
-/// The last line of a program's output that names an error, and is neither a stack frame nor of a harmless log level.
-pub fn last_error<'a>(mut lines: impl DoubleEndedIterator<Item = &'a str>) -> Option<&'a str> {
-    lines.rfind(|line| {
-        let lowercase = line.to_lowercase();
-        let names_error = ["error", "exception", "fatal", "panic"]
-            .iter()
-            .any(|word| lowercase.contains(word));
-        let is_harmless = line
-            .split_whitespace()
-            .any(|word| ["INFO", "DEBUG"].contains(&word));
-        names_error && !is_harmless && !line.starts_with(char::is_whitespace)
-    })
-}
-
-/// Runs a shell command with the environment `variables` and returns its stdout. Fails if the command cannot start,
-/// exits with an error, or takes more than a minute.
-pub(crate) async fn run_command(
-    command: &str,
-    variables: &[(String, String)],
-) -> Result<String, CheckError> {
-    let variables = &crate::command::borrow_names(variables);
-    let failed = |why: String| CheckError::Command {
-        command: without_passwords(command),
-        why: without_passwords(&why),
-    };
-    let output = tokio::time::timeout(Duration::from_mins(1), shell_output(command, variables))
-        .await
-        .map_err(|_elapsed| failed("it did not end within a minute".into()))?
-        .map_err(|error| failed(error.to_string()))?;
-    if !output.status.success() {
-        let errors = String::from_utf8_lossy(&output.stderr);
-        return Err(failed(format!(
-            "{}: {}",
-            output.status,
-            last_error(errors.lines())
-                .or(errors.lines().last())
-                .unwrap_or_default()
-        )));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

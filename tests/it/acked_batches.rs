@@ -80,6 +80,38 @@ fn a_fault_is_injected_although_each_topic_is_deleted_at_once() {
     assert!(printed.contains("faults     kill node-"), "{printed}");
 }
 
+#[tokio::test]
+async fn a_deletion_that_was_not_executed_does_not_excuse_the_records_of_its_topic() {
+    let user = User::new();
+    let status = user.up(&["--ephemeral", "--client-links"]);
+    user.script("chronik-dev topic create orders; chronik-dev produce orders --count=10");
+    let broker = broker_at(status["bootstrap"].as_str().unwrap());
+    let admin = Admin::connect(&broker, Duration::from_secs(2))
+        .await
+        .unwrap();
+    user.ok(&["net", "cut", "client", "all"]);
+    admin.delete_topic("orders").await.unwrap_err();
+    drop(admin);
+    user.ok(&["heal"]);
+    user.expect("chronik-dev verdict", 7, "delete orders got no result");
+
+    user.ok(&["topic", "delete", "orders"]);
+    user.expect("chronik-dev verdict", 0, "PASS");
+}
+
+#[test]
+fn run_gives_no_pass_if_its_command_discards_records_with_reset() {
+    let user = User::new();
+    let fill = "chronik-dev topic create orders; chronik-dev produce orders --count=10";
+    let run = |script| format!("chronik-dev run --strict -- sh -c '{script}'");
+    user.expect(&run(format!("chronik-dev reset; {fill}")), 0, "PASS");
+    user.expect(
+        &run(format!("{fill}; chronik-dev reset; {fill}")),
+        7,
+        "has called `chronik-dev reset`",
+    );
+}
+
 /// Sends a request on a new connection, until its error code is 0.
 async fn succeed<R: Api + Clone>(
     broker: &BrokerAddress,

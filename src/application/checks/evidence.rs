@@ -31,6 +31,8 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
         traffic.full_at.map(RunProblem::RecordingFull),
         is_silent.then_some(RunProblem::NoTraffic),
+        (options.covers_whole_command && traffic.has_discarded_records)
+            .then_some(RunProblem::ResetByCommand),
         options
             .failed_with
             .map(|code| RunProblem::CommandFailed { code }),
@@ -53,6 +55,12 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
                 .map(|name| RunProblem::RefusedRequest(name)),
         )
         .chain(traffic.refusals.iter().map(RunProblem::Refused))
+        .chain(
+            traffic
+                .unconfirmed_deletions
+                .keys()
+                .map(|topic| RunProblem::UnconfirmedDeletion(topic)),
+        )
         .chain(missed.map(|requested| {
             if requested.injections.iter().any(|id| doubtful.contains(id)) {
                 RunProblem::DoubtfulHit(requested.fault)

@@ -3,6 +3,7 @@
 //! | state | meaning | result |
 //! |---|---|---|
 //! | lost | all groups have committed past it, or the consumer has skipped it | error |
+//! | unrecorded | a group had committed past it before the recording began | unknown |
 //! | stuck | a live consumer has its partition, and does not advance: see [`super::stuck`] | error |
 //! | stopped | under `crash-test`, no consumer of the running service advances | error |
 //! | pending | anything else, such as an output in an open transaction | unknown |
@@ -43,12 +44,41 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if let Some(doubt) = doubt(matching).filter(|_| !lost.is_empty() || !waiting.is_empty()) {
         return vec![RuleProblem::Undecided(doubt)];
     }
+    let unrecorded = unrecorded_offsets(matching);
+    let is_unrecorded = |input: &mut Occurrence<'_>| {
+        let end = input
+            .partition
+            .and_then(|partition| unrecorded.get(partition));
+        end.is_some_and(|end| input.offset < *end)
+            && matching.times.fetches(*input).next().is_none()
+    };
+    let has_unrecorded = lost.extract_if(.., is_unrecorded).count() > 0;
     let mut problems = losses(matching, lost);
+    problems.extend(has_unrecorded.then_some(RuleProblem::Undecided(Doubt::BeforeRecording)));
     if !waiting.is_empty() {
         problems.extend(waiting::classify(matching, waiting));
     }
     problems.extend(non_empty(in_transaction).map(RuleProblem::InOpenTransaction));
     problems
+}
+
+/// For each partition at which a group has resumed before any recorded commit: the offset that the group had then. An
+/// earlier run of the application, or a reset of the group, has passed the records below that offset.
+fn unrecorded_offsets<'a>(matching: &Matching<'a>) -> HashMap<&'a Partition, i64> {
+    let traffic = matching.times.traffic;
+    let mut first_commits = HashMap::new();
+    for commit in &traffic.commits {
+        first_commits.entry(&commit.partition).or_insert(commit.at);
+    }
+    traffic
+        .resumptions
+        .iter()
+        .filter(|resumption| {
+            let first_commit = first_commits.get(&resumption.partition);
+            first_commit.is_none_or(|at| *at > resumption.at)
+        })
+        .map(|resumption| (&resumption.partition, resumption.committed))
+        .collect()
 }
 
 /// Tells inputs whose outputs were never written from those whose outputs a store has lost.

@@ -91,6 +91,8 @@ pub(crate) enum Doubt {
     RemovedRecords,
     /// See [`super::manual_changes`].
     ManualChange,
+    /// The groups had passed an input without an output before the recording began.
+    BeforeRecording,
     RepeatedIds,
     NoRepeatedKey,
     /// The store of an amount has a value that is no number.
@@ -161,6 +163,10 @@ pub(crate) enum RunProblem<'a> {
     RefusedRequest(&'a str),
     UnreadConnections(u64),
     RecordingFull(Duration),
+    /// The deletion of this topic got no result, and the topic still exists.
+    UnconfirmedDeletion(&'a str),
+    /// The command of `run` has called `reset` after it had produced or consumed records.
+    ResetByCommand,
     NoTraffic,
     NoHit(RunFault),
     /// The fault may have hit only requests that an ACL denies.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_model::defaults::STUCK_AFTER;
-use chronik_supervisor::traffic::{IncidentKind, Partition, Traffic};
+use chronik_supervisor::traffic::{FetchedRange, IncidentKind, Partition, Traffic};
 
 use super::disturbances::disturbances;
 use super::non_empty;
@@ -41,9 +41,14 @@ pub(super) fn check(recording: &Recording, client: usize) -> Option<ClientProble
         let offset = *groups
             .filter_map(|group| topics.committed.get(group)?.get(partition))
             .max()?;
+        let last_fetch = traffic.fetches.iter().rfind(|fetch| {
+            let reader = &traffic.clients[fetch.client];
+            fetch.partition == *partition
+                && !reader.groups.is_disjoint(&traffic.clients[client].groups)
+        })?;
         let time = longest_stall(
             traffic,
-            partition,
+            last_fetch,
             readable_since(traffic, topics, partition, offset)?,
         )?;
         Some(Stall {
@@ -88,24 +93,24 @@ pub(super) fn readable_since(
     )
 }
 
-/// Detects a stuck consumer: returns the longest fault-free period in which the last client to fetch `partition`
-/// committed no offset. Only the time after its last commit and its last rebalance counts. `since` is the earliest time
-/// to consider, measured from the start of the `traffic` recording.
+/// Detects a stuck consumer: returns the longest fault-free period in which the group that has made the fetch `reader`
+/// committed no offset for that partition. Only the time after its last commit and its last rebalance counts. `since` is
+/// the earliest time to consider, measured from the start of the `traffic` recording.
 ///
 /// Returns `None` if the period could be normal: under 30 seconds, or under three times the median time between
-/// commits. Also returns `None` if the partition was never fetched or the recording is incomplete.
+/// commits. Also returns `None` if the recording is incomplete.
 pub(super) fn longest_stall(
     traffic: &Traffic,
-    partition: &Partition,
+    reader: &FetchedRange,
     since: Duration,
 ) -> Option<Duration> {
-    let reader = traffic
-        .fetches
-        .iter()
-        .rfind(|fetch| fetch.partition == *partition)
-        .filter(|_| traffic.full_at.is_none())?;
+    if traffic.full_at.is_some() {
+        return None;
+    }
+    let partition = &reader.partition;
+    let groups = &traffic.clients[reader.client].groups;
     // Another member of the reader's group may have got the partition, and never fetched it.
-    let has_one_group = traffic.clients[reader.client].groups.len() == 1;
+    let has_one_group = groups.len() == 1;
     let possible_owners = traffic.fetches.iter().filter(|fetch| {
         has_one_group && fetch.client == reader.client && fetch.partition.topic == partition.topic
     });
@@ -123,6 +128,7 @@ pub(super) fn longest_stall(
         .commits
         .iter()
         .filter(|commit| commit.partition == *partition)
+        .filter(|commit| groups.is_empty() || groups.contains(&*commit.group))
         .map(|commit| commit.at)
         .collect();
     let joins = traffic.incidents.iter().filter(|incident| {

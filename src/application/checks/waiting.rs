@@ -77,7 +77,11 @@ fn stall(matching: &Matching<'_>, waiting: &[Occurrence<'_>]) -> Option<Duration
     let last_output = last_output(matching);
     firsts.into_iter().find_map(|(partition, input)| {
         let since = stuck::readable_since(traffic, matching.topics, partition, input.offset)?;
-        stuck::longest_stall(traffic, partition, since.max(last_output))
+        let last_fetch = traffic
+            .fetches
+            .iter()
+            .rfind(|fetch| fetch.partition == *partition)?;
+        stuck::longest_stall(traffic, last_fetch, since.max(last_output))
     })
 }
 

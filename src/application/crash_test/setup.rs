@@ -16,7 +16,7 @@ use super::feed::FeedCommand;
 use super::harness::Testbed;
 use super::launcher::{CommandLauncher, Launcher};
 use super::{CrashTestPlan, Service};
-use crate::topics::run_command;
+use crate::command::run_command;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -78,13 +78,8 @@ impl ClientFindings<'_> {
             }
             ClientProblem::SkippedOffsets(gaps) => self.skipped(&gaps),
             ClientProblem::SkippedAfterManualChange(gaps) => self.skipped_after_change(&gaps),
-            ClientProblem::IgnoredOffsetFetchError(jumps) => self
-                .jumps(&jumps)
-                .detail("the client took an error of OffsetFetch for a group without offsets; it must repeat that request"),
-            ClientProblem::JumpedAtResumption(jumps) => Finding {
-                severity: Severity::Warning,
-                ..self.jumps(&jumps).detail("this is right only if the application seeks there on purpose")
-            },
+            ClientProblem::IgnoredOffsetFetchError(jumps) => self.ignored_error(&jumps),
+            ClientProblem::JumpedAtResumption(jumps) => self.possible_seek(&jumps),
             ClientProblem::Stuck(stalls) => self.stuck(&stalls),
             ClientProblem::NotChecked { topic } => self.finding(
                 FindingKind::NotChecked,
@@ -211,6 +206,20 @@ impl ClientFindings<'_> {
         self.finding(FindingKind::NotTested, message)
     }
 
+    fn ignored_error(&self, jumps: &[&Resumption]) -> Finding {
+        self.jumps(jumps).detail(
+            "the client treated a failed OffsetFetch as if the group had no offsets; it must repeat that request",
+        )
+    }
+
+    fn possible_seek(&self, jumps: &[&Resumption]) -> Finding {
+        Finding {
+            severity: Severity::Warning,
+            ..self.jumps(jumps)
+        }
+        .detail("this is right only if the application seeks there on purpose")
+    }
+
     fn jumps(&self, jumps: &[&Resumption]) -> Finding {
         let examples = jumps.iter().map(|jump| {
             let when = describe_time(self.traffic, jump.at);
@@ -288,6 +297,16 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             FindingKind::CommandFailed,
             &format!("the command exited with code {code}"),
         ),
+        RunProblem::UnconfirmedDeletion(topic) => finding(
+            FindingKind::Undecided,
+            &format!("a request to delete {topic} got no result, and a topic of that name still exists"),
+        )
+        .detail("its records from before that request could not be checked; delete topics only while the cluster has a majority"),
+        RunProblem::ResetByCommand => finding(
+            FindingKind::Undecided,
+            "the command has called `chronik-dev reset`, which discards the records before they are checked",
+        )
+        .detail("give each test its own topics instead, or call `chronik-dev verdict` before each reset, in a cluster of `up --client-links`"),
         RunProblem::CommandInterrupted { code: 0 } => finding(
             FindingKind::NotTested,
             "the command was interrupted and exited with 0; only its traffic until then was checked",

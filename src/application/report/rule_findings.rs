@@ -407,7 +407,7 @@ fn undecided(matching: &Matching<'_>, doubt: Doubt) -> Finding {
     match doubt {
         Doubt::ManualChange => finding
             .detail("repeat the test without that change")
-            .detail("a stored cluster remembers the change until `chronik-dev reset`, which deletes all topics"),
+            .detail("if the cluster keeps its data, it remembers the change until `chronik-dev reset`, which deletes all topics"),
         _ => finding,
     }
 }
@@ -441,6 +441,9 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::ManualChange => format!(
             "a user has asked to {}, so the result may not be the application's own",
             manual_changes::find(matching).map_or_else(String::new, describe_change)
+        ),
+        Doubt::BeforeRecording => format!(
+            "{input} has records without an output, but the group had committed past them before the cluster's last start, so the cause is not recorded; repeat the test after `chronik-dev reset`"
         ),
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"

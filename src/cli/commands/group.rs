@@ -95,7 +95,7 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
                 describe(&group.target.resolve(printer).await?, &group.name).await
             }
             Action::Reset(args) => {
-                reset(&args.group.target.resolve_for_change(printer).await?, args).await
+                reset(&args.group.target.resolve_for_change().await?, args).await
             }
             Action::Delete(args) => delete(printer, args).await,
         }
@@ -194,7 +194,7 @@ async fn reset(target: &Target, args: &ResetArgs) -> CommandResult {
 
 /// Deletes no group unless all exist and have no members.
 async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
-    let target = args.target.resolve_for_change(printer).await?;
+    let target = args.target.resolve_for_change().await?;
     let names: IndexSet<&String> = args.names.iter().collect();
     for name in &names {
         find_without_members(&target, name)

@@ -250,6 +250,7 @@ async fn within_cluster(
     }
     let judged = async {
         options.faults = faults?;
+        options.covers_whole_command = args.has_verdict();
         if exit.was_interrupted {
             options.interrupted_with = Some(exit.code);
         } else if exit.code != 0 {

@@ -58,9 +58,11 @@ impl TargetArgs {
     ///
     /// Use it for commands that delete records or offsets. Unlike [`Self::resolve`], it never falls back to another
     /// cluster. Its requests pass the cluster's relays, so that a verdict does not blame the application for the change.
-    pub(crate) async fn resolve_for_change(&self, printer: &Printer) -> Result<Target, Failure> {
-        if self.bootstrap.is_some() {
-            return self.resolve(printer).await;
+    pub(crate) async fn resolve_for_change(&self) -> Result<Target, Failure> {
+        if let Some(list) = &self.bootstrap {
+            let mut profile = BrokerProfile::anonymous();
+            profile.client_id = ADMIN_CLIENT_ID;
+            return Target::from_addresses(list, &profile).await;
         }
         let cluster = self.cluster.cluster_for_deletion()?;
         let mut target = Target::from_cluster(cluster.clone()).await?;
@@ -76,16 +78,21 @@ impl TargetArgs {
     ///
     /// The default cluster is `dev`. If `dev` does not exist and exactly one cluster is running, uses that one.
     pub(crate) async fn resolve(&self, printer: &Printer) -> Result<Target, Failure> {
-        let Some(list) = &self.bootstrap else {
-            return Target::from_cluster(self.cluster.choose(printer)?).await;
-        };
-        let brokers = bootstrap::parse(list, &BrokerProfile::anonymous())
-            .await
-            .map_err(|error| {
-                Failure::usage(format!("--bootstrap: {error}"))
-                    .hint("for example: --bootstrap 127.0.0.1:9092")
-            })?;
-        Ok(Target {
+        match &self.bootstrap {
+            Some(list) => Target::from_addresses(list, &BrokerProfile::anonymous()).await,
+            None => Target::from_cluster(self.cluster.choose(printer)?).await,
+        }
+    }
+}
+
+impl Target {
+    /// Fails if `list` is not a valid value of `--bootstrap`.
+    async fn from_addresses(list: &str, profile: &BrokerProfile) -> Result<Self, Failure> {
+        let brokers = bootstrap::parse(list, profile).await.map_err(|error| {
+            Failure::usage(format!("--bootstrap: {error}"))
+                .hint("for example: --bootstrap 127.0.0.1:9092")
+        })?;
+        Ok(Self {
             addresses: BrokerAddresses::Bootstrap(brokers.clone()),
             brokers,
             disk: environment::temp_dir(),
@@ -95,9 +102,7 @@ impl TargetArgs {
             cluster: None,
         })
     }
-}
 
-impl Target {
     /// Finds the broker addresses of a local cluster. Fails if its saved configuration cannot be loaded. Also fails if
     /// the cluster is not running, because another program may then be using its ports.
     pub(crate) async fn from_cluster(cluster: Cluster) -> Result<Self, Failure> {

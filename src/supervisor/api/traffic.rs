@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::{ErrorCode, is_manual_client};
 use chronik_model::defaults::MAX_SHOWN_REFUSALS;
-use chronik_model::{NodeId, Refusal};
+use chronik_model::{NodeId, Refusal, TopicId};
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +31,7 @@ pub struct Traffic {
     pub commits: Vec<CommittedOffset>,
     #[serde(default)]
     pub deleted_records: Vec<RecordDeletion>,
-    /// Since the last `reset`, also from before the start of the cluster.
+    /// All changes since the last `reset`, including those from earlier runs of the cluster.
     #[serde(default)]
     pub manual_changes: BTreeSet<ManualChange>,
     pub resumptions: Vec<Resumption>,
@@ -54,6 +54,10 @@ pub struct Traffic {
     /// Each by its real name, and by the name that its events have got at the deletion.
     pub deleted_topics: BTreeSet<String>,
     pub deleted_logs: Vec<(Partition, DeletedLog)>,
+    /// The topics among `deleted_topics` whose deletion has timed out or got no response, each with its id if that is
+    /// known. A check removes those that are really gone.
+    #[serde(default)]
+    pub unconfirmed_deletions: BTreeMap<String, Option<TopicId>>,
     /// Whether a client has asked to change configs. Any topic may then have been compacted for a while.
     #[serde(default)]
     pub has_altered_configs: bool,
@@ -67,6 +71,9 @@ pub struct Traffic {
     /// How often `reset` has discarded the earlier traffic.
     #[serde(default)]
     pub resets: u32,
+    /// Whether one of those resets has discarded produced or fetched records.
+    #[serde(default)]
+    pub has_discarded_records: bool,
     /// When the recording reached its size limit and stopped.
     pub full_at: Option<Duration>,
 }

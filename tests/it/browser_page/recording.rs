@@ -144,7 +144,7 @@ fn a_manual_change_leaves_a_rule_undecided_until_the_next_reset() {
              for topic in carts orders; do chronik-dev consume $topic --group shop --from-beginning --max 1; done"
         ))
     };
-    let changes: [(&str, &dyn Fn()); 8] = [
+    let changes: [(&str, &dyn Fn()); 9] = [
         ("reset the group", &|| {
             page.change(&json!({ "action": "reset_group", "group": "shop", "to": "earliest" }));
         }),
@@ -155,6 +155,11 @@ fn a_manual_change_leaves_a_rule_undecided_until_the_next_reset() {
         }),
         ("reset the group", &|| {
             page.run("group reset shop --to start");
+        }),
+        ("reset the group", &|| {
+            page.user.script(
+                "eval \"$(chronik-dev env)\"; chronik-dev group reset shop --to start -b $KAFKA_BOOTSTRAP_SERVERS",
+            );
         }),
         ("delete the group", &|| page.run("group delete shop")),
         ("empty the topic", &|| page.run("topic truncate orders")),
@@ -168,6 +173,7 @@ fn a_manual_change_leaves_a_rule_undecided_until_the_next_reset() {
     };
     for (key, (reason, change)) in changes.iter().enumerate() {
         start_over(key);
+        page.run("topic delete missing --if-exists");
         page.user.expect(verdict, 0, "PASS");
         change();
         page.user.expect(verdict, 7, reason);

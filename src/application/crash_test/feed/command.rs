@@ -8,7 +8,7 @@ use futures::future::LocalBoxFuture;
 use tokio::time::Instant;
 
 use super::BURST;
-use crate::topics::run_command;
+use crate::command::run_command;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 

@@ -239,7 +239,7 @@ fn config_notes(configs: &[(String, String)], target: &Target) -> impl Iterator<
 }
 
 async fn truncate(printer: &Printer, args: &TopicArg) -> CommandResult {
-    let target = args.target.resolve_for_change(printer).await?;
+    let target = args.target.resolve_for_change().await?;
     let name = &args.name;
     target
         .suggest_topic(name, target.require_topic(name).await)
@@ -342,7 +342,7 @@ fn check_reset(reset: &[String], known: &[ConfigEntry]) -> Result<(), Failure> {
 
 /// Deletes no topic if one is missing, because that word may not have been meant as a topic.
 async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
-    let target = args.target.resolve_for_change(printer).await?;
+    let target = args.target.resolve_for_change().await?;
     let admin = controller(&target).await?;
     if args.names.len() > 1 && !args.if_exists {
         for name in &args.names {
@@ -357,6 +357,11 @@ async fn delete(printer: &Printer, args: &DeleteArgs) -> CommandResult {
     }
     let mut deleted = IndexSet::new();
     for name in args.names.iter().collect::<IndexSet<_>>() {
+        // A verdict counts each request as a change, so a missing topic gets none.
+        let is_missing = |failure: Failure| failure.code == FailureCode::NoTopic;
+        if args.if_exists && target.require_topic(name).await.is_err_and(is_missing) {
+            continue;
+        }
         match admin.delete_topic(name).await {
             Ok(()) => {
                 printer.print_progress(format!("deleted topic {name}"));

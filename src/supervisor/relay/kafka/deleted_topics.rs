@@ -8,6 +8,7 @@ use std::time::Duration;
 use chronik_client::BrokerAddress;
 use chronik_client::admin::{self, Admin, ClusterView, OffsetSpec};
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions, Position, fetch_request};
+use chronik_model::TopicId;
 use chronik_protocol::records::{BatchHeader, Batches};
 use futures::future::join_all;
 use kafka_protocol::messages::DeleteTopicsRequest;
@@ -29,11 +30,19 @@ const FETCH: FetchOptions = FetchOptions {
     most: FETCH_BYTES,
 };
 
+#[derive(Debug, Clone, Copy)]
+pub(super) enum DeletionResult {
+    Confirmed,
+    /// The request has timed out, or got no response. The topic may be deleted all the same.
+    Unknown,
+}
+
 /// The logs of a topic whose deletion was requested.
 #[derive(Debug, Default)]
 pub(super) struct TopicCopy {
     /// The logs need not have the batches that ended later.
     began: Duration,
+    pub id: Option<TopicId>,
     /// By partition. One that could not be read is absent.
     logs: BTreeMap<i32, DeletedLog>,
 }
@@ -133,9 +142,9 @@ impl LogReader<'_> {
     async fn copy_topic(&self, topic: &str) {
         let mut copy = TopicCopy {
             began: self.recorder.lock().now(),
-            logs: BTreeMap::new(),
+            ..TopicCopy::default()
         };
-        drop(timeout(READ_TIMEOUT, self.read_topic(topic, &mut copy.logs)).await);
+        drop(timeout(READ_TIMEOUT, self.read_topic(topic, &mut copy)).await);
         let mut recorder = self.recorder.lock();
         if !copy.logs.is_empty() && !recorder.was_deleted_since(topic, copy.began) {
             recorder.topic_copies.insert(topic.to_owned(), copy);
@@ -143,7 +152,7 @@ impl LogReader<'_> {
     }
 
     /// Reads each log until it has its expected end.
-    async fn read_topic(&self, topic: &str, logs: &mut BTreeMap<i32, DeletedLog>) {
+    async fn read_topic(&self, topic: &str, copy: &mut TopicCopy) {
         let mut ends = expected_ends(self.recorder.lock().traffic(), topic);
         let mut retries = interval(RETRY_EVERY);
         while !ends.is_empty() && self.has_room() {
@@ -151,17 +160,18 @@ impl LogReader<'_> {
             let Some(view) = newest_metadata(topic, self.brokers).await else {
                 continue;
             };
+            copy.id = view.topic(topic).and_then(|found| found.id).or(copy.id);
             for (index, end) in ends.clone() {
                 let partition = Partition {
                     topic: topic.into(),
                     index,
                 };
-                let known = logs.get(&index).cloned();
+                let known = copy.logs.get(&index).cloned();
                 if let Some(log) = self.read_log(&view, &partition, known).await {
                     if log.offsets.end >= end {
                         ends.remove(&index);
                     }
-                    logs.insert(index, log);
+                    copy.logs.insert(index, log);
                 }
             }
         }

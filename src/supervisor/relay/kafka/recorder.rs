@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chronik_client::producer::now_ms;
 use chronik_model::{NodeId, Refusal, defaults};
 
-use super::deleted_topics::TopicCopy;
+use super::deleted_topics::{DeletionResult, TopicCopy};
 use super::denials::DenialTracker;
 use super::resumptions::{GroupOffset, ResumptionTracker};
 use crate::FaultApi;
@@ -103,6 +103,9 @@ impl TrafficRecorder {
             open_connections: old.open_connections,
             unread_connections: old.unread_connections,
             resets: old.resets + 1,
+            has_discarded_records: old.has_discarded_records
+                || !old.batches.is_empty()
+                || old.fetches.iter().any(|fetch| fetch.records > 0),
             full_at: old.full_at,
             clients: old.clients,
             ..Traffic::default()
@@ -298,12 +301,17 @@ impl TrafficRecorder {
     }
 
     /// Records that a client has deleted a topic.
-    pub(crate) fn record_deletion(&mut self, topic: &str) {
+    pub(super) fn record_deletion(&mut self, topic: &str, result: DeletionResult) {
         let copy = self.topic_copies.remove(topic).unwrap_or_default();
         self.record(4 * topic.len(), |_| {});
         if self.traffic.full_at.is_none() {
             self.traffic.now = self.now();
             self.deleted_at.insert(topic.to_owned(), self.traffic.now);
+            let unconfirmed = &mut self.traffic.unconfirmed_deletions;
+            match result {
+                DeletionResult::Confirmed => unconfirmed.remove(topic),
+                DeletionResult::Unknown => unconfirmed.insert(topic.to_owned(), copy.id),
+            };
             copy.add_to(&mut self.traffic, topic);
         }
         for batch in &mut self.traffic.batches {

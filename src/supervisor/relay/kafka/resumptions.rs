@@ -27,7 +27,8 @@ pub(super) struct ResumptionTracker {
 struct PendingResumption {
     group: Arc<str>,
     committed: i64,
-    has_failed: bool,
+    /// The connection that has got an error in place of `committed`.
+    failed_on: Option<u64>,
     /// The offsets that ListOffsets has returned since.
     listed: Vec<i64>,
 }
@@ -73,12 +74,12 @@ impl ResumptionTracker {
     /// Notes that a client has asked for these offsets, which the group has.
     pub(super) fn note_committed(&mut self, client: usize, offsets: Vec<GroupOffset>) {
         self.pending
-            .retain(|(asker, _), pending| *asker != client || !pending.has_failed);
+            .retain(|(asker, _), pending| *asker != client || pending.failed_on.is_none());
         for found in offsets {
             let pending = PendingResumption {
                 group: found.group,
                 committed: found.offset,
-                has_failed: false,
+                failed_on: None,
                 listed: Vec::new(),
             };
             self.pending.insert((client, found.partition), pending);
@@ -86,10 +87,18 @@ impl ResumptionTracker {
     }
 
     /// Notes that the client has got an error in place of the offsets that it has last asked for.
-    pub(super) fn note_failure(&mut self, client: usize) {
+    pub(super) fn note_failure(&mut self, client: usize, connection: u64) {
         for ((asker, _), pending) in &mut self.pending {
-            pending.has_failed |= *asker == client;
+            if *asker == client {
+                pending.failed_on = Some(connection);
+            }
         }
+    }
+
+    /// Forgets the errors of a connection. A later consumer with the same client id has not seen them.
+    pub(super) fn note_close(&mut self, connection: u64) {
+        self.pending
+            .retain(|_, pending| pending.failed_on != Some(connection));
     }
 
     pub(super) fn note_listed(&mut self, client: usize, partition: Partition, offset: i64) {
@@ -130,9 +139,38 @@ impl ResumptionTracker {
             partition: key.1,
             committed: pending.committed,
             position,
-            follows_error: pending.has_failed,
+            follows_error: pending.failed_on.is_some(),
             is_listed: pending.listed.contains(&position),
             at,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_explains_a_position_only_while_its_connection_is_open() {
+        let partition = Partition {
+            topic: "orders".into(),
+            index: 0,
+        };
+        let follows_error = |closed_connection| {
+            let mut tracker = ResumptionTracker::default();
+            let offset = GroupOffset {
+                group: "billing".into(),
+                partition: partition.clone(),
+                offset: 3,
+            };
+            tracker.note_committed(0, vec![offset]);
+            tracker.note_failure(0, 1);
+            tracker.note_close(closed_connection);
+            tracker
+                .note_position(0, partition.clone(), 0, Duration::ZERO)
+                .is_some_and(|resumption| resumption.follows_error)
+        };
+        assert!(!follows_error(1));
+        assert!(follows_error(2));
     }
 }

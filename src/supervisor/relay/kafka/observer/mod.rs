@@ -226,6 +226,7 @@ impl ConnectionObserver {
     pub(super) fn record_client_close(&self) {
         let mut recorder = self.recorder.lock();
         let now = recorder.now();
+        recorder.resumptions.note_close(self.connection);
         recorder.record(0, |traffic| {
             traffic.closed.insert(self.connection, now);
         });

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use chronik_protocol::records::{BatchHeader, Records};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
-    DeleteGroupsResponse, DeleteRecordsResponse, EndTxnRequest, ListOffsetsResponse,
-    OffsetFetchRequest, ProduceRequest, RequestKind, ResponseKind,
+    DeleteGroupsResponse, DeleteRecordsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    EndTxnRequest, ListOffsetsResponse, OffsetFetchRequest, ProduceRequest, RequestKind,
+    ResponseKind,
 };
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use crate::api::traffic::{
     BatchResult, CommittedOffset, IncidentKind, Partition, ProducerEpoch, RecordDeletion,
     SentBatch, TransactionEnd, digest,
 };
+use crate::relay::kafka::deleted_topics::DeletionResult;
 use crate::relay::kafka::result_codes::{ResultCode, first_error, result_codes};
 use crate::relay::kafka::resumptions::offsets_in;
 
@@ -104,13 +106,8 @@ impl ObservedRequest<'_> {
                     self.observer.note_incident(IncidentKind::Rebalance);
                 }
             }
-            (_, ResponseKind::DeleteTopics(response)) => {
-                let deleted = response.responses.iter().filter(|topic| {
-                    [0, ResponseError::RequestTimedOut.code()].contains(&topic.error_code)
-                });
-                for name in deleted.filter_map(|topic| topic.name.as_ref()) {
-                    self.observer.recorder.lock().record_deletion(name);
-                }
+            (Some(RequestKind::DeleteTopics(request)), ResponseKind::DeleteTopics(response)) => {
+                self.deleted_topics(&request, response);
             }
             (_, ResponseKind::ListOffsets(response)) => self.listed_offsets(response),
             (_, ResponseKind::DeleteRecords(response)) => self.deleted_records(response),
@@ -120,12 +117,31 @@ impl ObservedRequest<'_> {
         }
     }
 
+    fn deleted_topics(&self, request: &DeleteTopicsRequest, response: &DeleteTopicsResponse) {
+        for topic in &response.responses {
+            let result = match ResponseError::try_from_code(topic.error_code) {
+                None => DeletionResult::Confirmed,
+                // A request without a timeout does not wait for the deletion, and may always get this error.
+                Some(ResponseError::RequestTimedOut) if request.timeout_ms <= 0 => {
+                    DeletionResult::Confirmed
+                }
+                Some(ResponseError::RequestTimedOut) => DeletionResult::Unknown,
+                Some(_) => continue,
+            };
+            if let Some(name) = &topic.name {
+                self.observer.recorder.lock().record_deletion(name, result);
+            }
+        }
+    }
+
     fn note_error(&self, api: FaultApi, code: i16) {
         let client = self.observer.client;
         let mut recorder = self.observer.recorder.lock();
         *recorder.activity.errors.entry(api).or_default() += 1;
         if api == FaultApi::OffsetFetch {
-            recorder.resumptions.note_failure(client);
+            recorder
+                .resumptions
+                .note_failure(client, self.observer.connection);
         }
         if code == ResponseError::UnstableOffsetCommit.code() {
             recorder.note_unstable_offsets();
@@ -304,10 +320,12 @@ impl Drop for ObservedRequest<'_> {
             self.ended_transaction(request, &[]);
         }
         if let Some(RequestKind::DeleteTopics(request)) = &self.body {
-            // Without a response, the topics may be deleted all the same.
             let named = request.topics.iter().flat_map(|topic| &topic.name);
             for name in named.chain(&request.topic_names) {
-                self.observer.recorder.lock().record_deletion(name);
+                self.observer
+                    .recorder
+                    .lock()
+                    .record_deletion(name, DeletionResult::Unknown);
             }
         }
         if let Some(RequestKind::Produce(request)) = &self.body {

@@ -97,15 +97,17 @@ impl fmt::Display for RunFault {
 }
 
 impl ErrorSequence {
-    /// Each error of a request alone, and then each with its sequels.
+    /// Each error of a request alone, and then each with the errors that can follow it.
     pub(crate) fn all_of(step: FaultApi) -> Vec<Self> {
-        let with_sequels = KafkaError::all_of(step).flat_map(|first| {
-            let sequels = first.sequels().into_iter();
-            sequels.map(move |sequel| Self([vec![first], sequel].concat()))
+        let sequences = KafkaError::all_of(step).flat_map(|first| {
+            first
+                .follow_up_sequences()
+                .into_iter()
+                .map(move |follow_ups| Self([vec![first], follow_ups].concat()))
         });
         KafkaError::all_of(step)
             .map(Self::from)
-            .chain(with_sequels)
+            .chain(sequences)
             .collect()
     }
 
@@ -117,7 +119,7 @@ impl ErrorSequence {
         &self.0
     }
 
-    fn sequel(&self) -> &[KafkaError] {
+    fn follow_ups(&self) -> &[KafkaError] {
         &self.0[1..]
     }
 
@@ -136,9 +138,13 @@ impl ErrorSequence {
             name(&first),
             first.situation
         )];
-        let later = self.sequel().iter();
-        sentences
-            .extend(later.map(|next| format!("The next {} request got {}.", next.api, name(next))));
+        sentences.extend(self.follow_ups().iter().map(|next| {
+            format!(
+                "The next {} request, if there was one, got {}.",
+                next.api,
+                name(next)
+            )
+        }));
         sentences.join(" ")
     }
 }
@@ -153,7 +159,7 @@ impl fmt::Display for ErrorSequence {
     /// The names of the errors, with `+` between them.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.first())?;
-        self.sequel()
+        self.follow_ups()
             .iter()
             .try_for_each(|next| write!(f, "+{}", ErrorCode(next.injected.code).name()))
     }

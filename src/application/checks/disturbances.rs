@@ -32,12 +32,12 @@ pub(super) fn of_faults(traffic: &Traffic) -> impl Iterator<Item = Range<Duratio
     traffic.faults.iter().enumerate().map(|(index, period)| {
         let end = match (&period.fault, period.ended) {
             (Fault::Application(ServiceFault::Dependency(..)), _) => {
-                restoration(&traffic.faults[index + 1..]).unwrap_or(period.began)
+                dependency_up_at(&traffic.faults[index + 1..]).unwrap_or(period.began)
             }
             (_, Some(ended)) => ended,
-            // The topics were read for this check, so the cluster serves without the node.
+            // The node is still down. This check has just read the topics, so the other nodes have taken over.
             (Fault::Process(_, ProcessFault::Kill | ProcessFault::Stop), None) => {
-                recovery(traffic, period)
+                failover_end(traffic, period)
             }
             (_, None) => traffic.now,
         };
@@ -46,7 +46,7 @@ pub(super) fn of_faults(traffic: &Traffic) -> impl Iterator<Item = Range<Duratio
 }
 
 /// When a dependency was restored, if that is the next event of a dependency.
-fn restoration(later: &[FaultPeriod]) -> Option<Duration> {
+fn dependency_up_at(later: &[FaultPeriod]) -> Option<Duration> {
     let next = later.iter().find_map(|period| match period.fault {
         Fault::Application(ServiceFault::Dependency(_, fault)) => Some((fault, period.began)),
         _ => None,
@@ -56,7 +56,7 @@ fn restoration(later: &[FaultPeriod]) -> Option<Duration> {
 }
 
 /// The time by which the cluster served its clients again after the loss of a node.
-fn recovery(traffic: &Traffic, loss: &FaultPeriod) -> Duration {
+fn failover_end(traffic: &Traffic, loss: &FaultPeriod) -> Duration {
     let failover = loss.began + loss.election.unwrap_or_default().max(KAFKA_OUTAGE);
     let last_refusal = traffic.incidents.iter().rfind(|incident| {
         matches!(incident.kind, IncidentKind::Error(_, code) if UNAVAILABLE.iter().any(|error| error.code() == code))

@@ -85,7 +85,7 @@ impl<'a> Fetches<'a> {
     }
 
     /// Reports the offsets that a client in the recorded traffic skipped: it committed past them, but its consumer
-    /// group never fetched them. The second problem has the gaps that a manual change may have caused.
+    /// group never fetched them. Gaps that a manual change may have caused are reported separately.
     pub(super) fn skipped_offsets(&self, client_index: usize) -> [Option<ClientProblem<'a>>; 2] {
         let mut reported = BTreeSet::new();
         let (doubtful, certain): (Vec<_>, Vec<_>) = self

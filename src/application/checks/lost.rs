@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use chronik_supervisor::traffic::{BatchResult, Partition, ProducerEpoch, SentBatch, Traffic};
+use chronik_supervisor::{FaultApi, KafkaError};
 
 use super::non_empty;
 use super::problem::{BatchPart, ClientProblem};
@@ -36,19 +37,17 @@ impl<'a> LastAcks<'a> {
     }
 }
 
-/// By producer, partition and sequence number: the first batch that a broker may have stored.
+/// By producer, partition and sequence number: the first of some batches.
 pub(crate) struct FirstBatchBySequence<'a>(
     HashMap<(ProducerEpoch, &'a Partition, i32), &'a SentBatch>,
 );
 
 impl<'a> FirstBatchBySequence<'a> {
     pub(crate) fn new(batches: impl DoubleEndedIterator<Item = &'a SentBatch>) -> Self {
-        let not_rejected = batches.rev().filter(|batch| {
-            batch.first_digest.is_some()
-                && !matches!(batch.result, BatchResult::Unacked { error: Some(_), .. })
-        });
         Self(
-            not_rejected
+            batches
+                .rev()
+                .filter(|batch| batch.first_digest.is_some())
                 .filter_map(|batch| {
                     Some(((batch.producer?, &batch.partition, batch.sequence), batch))
                 })
@@ -63,6 +62,17 @@ impl<'a> FirstBatchBySequence<'a> {
             .and_then(|producer| self.0.get(&(producer, &batch.partition, batch.sequence)));
         batch.first_digest.is_some()
             && first.is_some_and(|first| first.first_digest != batch.first_digest)
+    }
+}
+
+/// False only after an error that Kafka never returns for a batch that it has appended.
+fn may_be_stored(batch: &SentBatch) -> bool {
+    match batch.result {
+        BatchResult::Unacked {
+            error: Some(code), ..
+        } => KafkaError::all_of(FaultApi::Produce)
+            .any(|error| error.injected.code == code && error.injected.is_executed),
+        _ => true,
     }
 }
 
@@ -101,7 +111,13 @@ pub(super) fn check<'a>(
             Some(_) => {}
         }
     }
-    let sequences = FirstBatchBySequence::new(producer.batches.iter().copied());
+    let sequences = FirstBatchBySequence::new(
+        producer
+            .batches
+            .iter()
+            .copied()
+            .filter(|batch| may_be_stored(batch)),
+    );
     let (reused, lost): (Vec<_>, Vec<_>) = lost
         .into_iter()
         .partition(|part| sequences.is_reuse(part.batch));

@@ -3,8 +3,14 @@
 //! A client that was killed had no chance to retry. A service may build an output again with other bytes, so for the
 //! output of a rule, the rule decides.
 
+use std::time::Duration;
+
+use chronik_model::defaults::STUCK_AFTER;
+use chronik_supervisor::traffic::Traffic;
+
+use super::disturbances::disturbances;
 use super::non_empty;
-use super::problem::ClientProblem;
+use super::problem::{BatchPart, ClientProblem};
 use super::producer::{Producer, StoredRecords};
 use crate::Recording;
 use crate::finding::FindingKind;
@@ -29,9 +35,7 @@ pub(super) fn check<'a>(
         .into_iter()
         .partition(|part| producer.has_full_log(&part.batch.partition));
     undecided.retain(|part| !producer.was_acked_later(part.batch));
-    let traffic = producer.traffic;
-    let may_retry =
-        traffic.open_connections > 0 && traffic.faults.iter().any(|fault| fault.ended.is_none());
+    let may_retry = may_still_retry(producer.traffic, &missing);
     // A command that exits with 0 claims to have finished its sends.
     let is_unfinished = recording
         .options
@@ -48,4 +52,15 @@ pub(super) fn check<'a>(
         non_empty(missing).map(problem),
         non_empty(undecided).map(ClientProblem::UnackedOrRemoved),
     ]
+}
+
+/// Whether a fault that still lasts may keep a connected producer from its retry. A broker that stays down is no excuse
+/// once the others have taken over, and the producer has had [`STUCK_AFTER`] to find them.
+fn may_still_retry(traffic: &Traffic, missing: &[BatchPart<'_>]) -> bool {
+    let has_fault = traffic.faults.iter().any(|fault| fault.ended.is_none());
+    let excused_until = disturbances(traffic)
+        .map(|disturbance| disturbance.end)
+        .chain(missing.iter().map(|part| part.batch.ended))
+        .fold(Duration::ZERO, Duration::max);
+    traffic.open_connections > 0 && has_fault && traffic.now < excused_until + STUCK_AFTER
 }

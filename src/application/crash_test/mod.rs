@@ -19,6 +19,7 @@ mod feed;
 mod harness;
 mod instances;
 mod launcher;
+mod notes;
 mod profile;
 mod progress;
 mod round_choice;
@@ -55,7 +56,6 @@ use self::round_choice::{ServiceFacts, remaining};
 use self::round_run::run_round;
 pub use self::rounds::Round;
 pub use self::wait_limits::{MIN_OUTAGE, STEP_TIMEOUT};
-use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
 use crate::{CommandSpec, Recording, VerdictOptions};
@@ -198,24 +198,13 @@ impl<'a> CrashTest<'a> {
         if status.ends_the_test() {
             self.doubt = find_doubt(&self.harness, round).await;
         }
-        self.harness.end_round();
+        let notes = self.harness.end_round();
         if let RoundStatus::Failed(why) = &status
             && self.doubt.is_some()
         {
             status = RoundStatus::Undecided(why.clone());
         }
-        if matches!(status, RoundStatus::NotApplicable(_)) {
-            status = self.harness.plan().rounds.judge(round, status);
-        }
-        let notes = self.harness.notes_mut();
-        let last_fault = notes.last_fault.take().filter(|_| status.ends_the_test());
-        Ok(RoundResult {
-            round,
-            status,
-            took: began.elapsed(),
-            fault: last_fault.or(notes.defect_fault.take()),
-            outage: notes.outage.take(),
-        })
+        Ok(notes.into_result(round, status, began.elapsed()))
     }
 
     /// Lets `kill-before-produce` run once more if it has passed, and the traffic has shown an early commit all the same.
@@ -238,7 +227,7 @@ impl<'a> CrashTest<'a> {
     /// Stops the service, and returns the report. That uses the last check, so the stop is not taken for a fault.
     pub async fn finish(mut self) -> Result<ApplicationReport, CrashTestError> {
         self.harness.shut_down().await?;
-        let notes = std::mem::take(self.harness.notes_mut());
+        let notes = self.harness.take_test_notes();
         let facts = ServiceFacts::of(&self.harness);
         let mut result = CrashTestResult {
             not_run: remaining(&self.results)
@@ -260,14 +249,12 @@ impl<'a> CrashTest<'a> {
         if result.worst().is_none() {
             result.untested_stores = checker.untested_stores.iter().cloned().collect();
         }
-        let report = ApplicationReport::new(checker.recording.clone());
-        let early = FindingKind::EarlyCommit;
-        if !self.harness.plan().options.allowed.contains(&early) && report.has(early) {
+        if checker.has_seen_early_commit {
             result.note_early_commit();
         }
         Ok(ApplicationReport::new(Recording {
             crash_test: Some(result),
-            ..report.recording
+            ..checker.recording.clone()
         }))
     }
 }

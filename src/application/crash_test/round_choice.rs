@@ -89,14 +89,11 @@ impl RoundChoice {
 
     /// The rounds for single errors to which the user has narrowed a sweep. Empty if the whole sweep runs.
     pub(super) fn chosen_errors(&self, sweep: Round) -> Vec<Round> {
-        if self.only.contains(&sweep) {
+        let named = || self.only.iter().chain(&self.also).copied();
+        if self.only.is_empty() || named().any(|round| round == sweep) {
             return Vec::new();
         }
-        self.only
-            .iter()
-            .copied()
-            .filter(|chosen| chosen.whole() == sweep)
-            .collect()
+        named().filter(|chosen| chosen.whole() == sweep).collect()
     }
 
     /// Whether the user has asked for the round of this kind.
@@ -114,7 +111,7 @@ impl RoundChoice {
             && !facts.steps.contains(&FaultApi::Produce)
     }
 
-    /// A round of `--only` must run, or the verdict is unknown.
+    /// Decides a round that has tested nothing. If `--only` names the round, the verdict is unknown.
     pub(super) fn judge(&self, round: Round, status: RoundStatus) -> RoundStatus {
         match status {
             RoundStatus::NotApplicable(why) | RoundStatus::NotTested(why)

@@ -1,21 +1,18 @@
 //! Runs one round: its fault, the check of the rules afterwards, and the check that the fault has met its aim.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use chronik_supervisor::{FaultApi, HealScope};
 
 use super::ROUND_MARK;
-use super::dependency::DependencyRelay;
-use super::error::{Outcome, RoundEnd, end_with, status_so_far};
+use super::error::{Outcome, RoundEnd, end_with};
 use super::harness::Harness;
 use super::rounds::{Evidence, Round, RoundTraffic};
+use super::wait_limits::MAX_TRIES;
 use crate::finding::FindingKind;
 use crate::round::RoundStatus;
 
-/// A round without its evidence runs again, up to this many times in all.
-const MAX_TRIES: u32 = 3;
-/// The steps that a service may take only for a dead letter.
+/// A service may send these requests only when it writes a dead letter.
 const WRITING_STEPS: [FaultApi; 5] = [
     FaultApi::Produce,
     FaultApi::AddPartitionsToTxn,
@@ -24,60 +21,98 @@ const WRITING_STEPS: [FaultApi; 5] = [
     FaultApi::EndTxn,
 ];
 
-pub(super) async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
-    harness.mark(&format!("{ROUND_MARK} {round}"));
-    let evidence = round.evidence();
-    let mut worst = RoundStatus::Passed;
-    for _ in 0..MAX_TRIES {
-        let began = harness.environment().traffic().await?.now;
-        match try_once(harness, round).await {
-            // A stall of the library may have ended the round before its fault.
-            Err(RoundEnd::Status(warning @ RoundStatus::Warned(_))) => worst = warning,
-            other => other?,
-        }
-        if has_evidence(harness, evidence, began) {
-            return end_with(worst);
-        }
-        harness.mark(evidence.describe_absence());
-    }
-    Err(if is_out_of_reach(harness, evidence) {
-        RoundEnd::not_tested(evidence.describe_absence())
-    } else {
-        RoundEnd::missed(evidence.describe_absence())
-    })
+const INTERRUPTED: &str = "a known defect of the library has stalled the service in each try, before the round had injected all its faults";
+
+/// The result of one try of a round.
+enum TryResult {
+    Final(RoundStatus),
+    /// Another try may do better. The round gets this status if none does.
+    Incomplete(RoundStatus),
 }
 
-/// The service must catch up even after a round whose fault has missed it.
-async fn try_once(harness: &mut Harness<'_>, round: Round) -> Outcome {
-    let steps_before = harness.activity().steps.clone();
-    let doubtful_before = harness.checker().recording.doubtful_faults();
-    let outcome = round.run(harness).await;
-    let mut status = status_so_far(harness.go_on_after_defects(outcome).await)?;
-    if round.has_fault() {
-        let outcome = heal_and_catch_up(harness).await;
-        status = status.or_worse(status_so_far(harness.go_on_after_defects(outcome).await)?);
+/// The known defects of libraries that the round meets are in the notes of the harness, and not in the result.
+pub(super) async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
+    harness.mark(&format!("{ROUND_MARK} {round}"));
+    for _ in 1..MAX_TRIES {
+        match try_once(harness, round).await? {
+            TryResult::Final(status) => return end_with(status),
+            TryResult::Incomplete(status) => {
+                harness.mark(&format!("another try, because {}", status.reason()));
+            }
+        }
     }
-    note_triggers(harness, round, &steps_before);
-    if harness.instances().has_second() {
-        let outcome = harness.redeploy().await;
-        status = status.or_worse(status_so_far(harness.go_on_after_defects(outcome).await)?);
-    }
-    if !harness
-        .checker()
-        .recording
-        .doubtful_faults()
-        .is_subset(&doubtful_before)
-    {
-        let why = "the injected error may have hit only a request that an ACL denies";
-        status = status.or_worse(RoundStatus::Missed(why.into()));
-    }
+    let (TryResult::Final(status) | TryResult::Incomplete(status)) =
+        try_once(harness, round).await?;
     end_with(status)
 }
 
-async fn heal_and_catch_up(harness: &mut Harness<'_>) -> Outcome {
-    harness.environment().heal(HealScope::All).await?;
-    harness.relays().iter().for_each(DependencyRelay::heal);
-    harness.catch_up().await
+async fn try_once(harness: &mut Harness<'_>, round: Round) -> Outcome<TryResult> {
+    let began = harness.environment().traffic().await?.now;
+    let failures_before = harness.dependency_failures();
+    let steps_before = harness.activity().steps.clone();
+    let doubtful_before = harness.checker().recording.doubtful_faults();
+
+    let outcome = round.run(harness).await;
+    let interruption = match &outcome {
+        Err(RoundEnd::Defect(defect)) => Some(defect.status()),
+        _ => None,
+    };
+    let mut status = harness.recover_from_defects(outcome).await?;
+    status = status.or_worse(heal_and_catch_up(harness, round).await?);
+    note_triggers(harness, round, &steps_before);
+
+    let recording = &harness.checker().recording;
+    if !recording.doubtful_faults().is_subset(&doubtful_before) {
+        let why = "the injected error may have hit only a request that an ACL denies";
+        status = status.or_worse(RoundStatus::Missed(why.into()));
+    }
+    let has_evidence = round.evidence().is_in(&RoundTraffic {
+        recording,
+        began,
+        dependency_failures: harness.dependency_failures() - failures_before,
+    });
+    Ok(match (status, interruption) {
+        (_, Some(error @ RoundStatus::LibraryDefect(_))) => TryResult::Final(error),
+        // A sweep has already repeated each error that missed.
+        (missed @ RoundStatus::Missed(_), _) if round.is_sweep() => TryResult::Final(missed),
+        (missed @ RoundStatus::Missed(_), _) => TryResult::Incomplete(missed),
+        (status, _) if !has_evidence || matches!(status, RoundStatus::NotApplicable(_)) => {
+            judge_without_evidence(harness, round, status)
+        }
+        (_, Some(_)) => TryResult::Incomplete(RoundStatus::NotTested(INTERRUPTED.into())),
+        (status, None) => TryResult::Final(status),
+    })
+}
+
+/// Decides a try that has tested nothing, although the rules hold.
+fn judge_without_evidence(harness: &Harness<'_>, round: Round, status: RoundStatus) -> TryResult {
+    let choice = &harness.plan().rounds;
+    let absence = round.evidence().describe_absence().to_owned();
+    match status {
+        RoundStatus::NotApplicable(_) | RoundStatus::NotTested(_) => {
+            TryResult::Final(choice.judge(round, status))
+        }
+        _ if is_ruled_out_by_design(harness, round.evidence()) => {
+            TryResult::Incomplete(choice.judge(round, RoundStatus::NotTested(absence)))
+        }
+        _ => TryResult::Incomplete(RoundStatus::Missed(absence)),
+    }
+}
+
+/// Ends the faults, and returns to a single instance. The service must catch up even if the fault has missed it.
+async fn heal_and_catch_up(harness: &mut Harness<'_>, round: Round) -> Outcome<RoundStatus> {
+    let mut status = RoundStatus::Passed;
+    if round.has_fault() {
+        harness.environment().heal(HealScope::All).await?;
+        harness.heal_dependencies();
+        let outcome = harness.catch_up().await;
+        status = harness.recover_from_defects(outcome).await?;
+    }
+    if harness.instances().has_second() {
+        let outcome = harness.redeploy().await;
+        status = status.or_worse(harness.recover_from_defects(outcome).await?);
+    }
+    Ok(status)
 }
 
 /// Notes the steps that the service has first taken under the fault of this round.
@@ -92,13 +127,8 @@ fn note_triggers(harness: &mut Harness<'_>, round: Round, steps_before: &BTreeSe
     }
 }
 
-fn has_evidence(harness: &Harness<'_>, evidence: Evidence, began: Duration) -> bool {
-    let recording = &harness.checker().recording;
-    evidence.is_in(&RoundTraffic { recording, began })
-}
-
 /// Whether the design of the service explains why a round has not seen its evidence.
-fn is_out_of_reach(harness: &Harness<'_>, evidence: Evidence) -> bool {
+fn is_ruled_out_by_design(harness: &Harness<'_>, evidence: Evidence) -> bool {
     let may_commit_first = harness.checker().has_seen_early_commit
         || harness
             .plan()

@@ -14,6 +14,14 @@ pub(super) const MAX_EXITS: u32 = 5;
 pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
 /// The default of `--outage`: longer than ten attempts with pauses of a second.
 pub const MIN_OUTAGE: Duration = Duration::from_secs(15);
+/// An outage outlasts ten attempts, after which Spring Kafka skips a record by default.
+pub(super) const MIN_ATTEMPTS: u32 = 11;
+/// For a service with a long back-off, an outage lasts up to this many times `--outage`.
+pub(super) const MAX_OUTAGE_FACTOR: u32 = 4;
+/// A round that has not seen the state that it aims at runs again, up to this many times in all.
+pub(super) const MAX_TRIES: u32 = 3;
+/// A service that meets this many defects of its library in a row does not recover from them.
+pub(super) const MAX_DEFECTS_IN_A_ROW: usize = 4;
 /// The messages of a record are each held for a commit interval, as long as that adds up to less than this.
 const MAX_TOTAL_HOLD: Duration = Duration::from_secs(45);
 /// The longest wait without a new output: above the default timeout of a transaction, and the check for it.

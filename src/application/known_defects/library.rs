@@ -54,43 +54,46 @@ impl ClientLibrary {
             .software
             .as_deref()
             .and_then(|text| text.split_once(' '));
-        let (library, version) = match software {
-            Some((name, version)) => by_software(name, version, &client.id)?,
-            None => by_client_id(&client.id)?,
+        match software {
+            Some((name, version)) => Self::by_software(name, version, &client.id),
+            None => Self::by_client_id(&client.id),
+        }
+    }
+
+    fn by_software(name: &str, version: &str, client_id: &str) -> Option<Self> {
+        // A wrapper of librdkafka sends a version such as `2.16.0-rdkafka-2.16.0`.
+        if let Some((_, inner)) = version.split_once("-rdkafka-") {
+            return Some(Self::new(Library::Librdkafka, inner));
+        }
+        let library = match name {
+            "librdkafka" => Library::Librdkafka,
+            "kafka-python" => Library::KafkaPython,
+            "platformatic-kafka" => Library::Platformatic,
+            "sarama" => Library::Sarama,
+            "apache-kafka-java" if client_id.contains("-StreamThread-") => Library::KafkaStreams,
+            _ => return None,
         };
+        Some(Self::new(library, version))
+    }
+
+    /// The default client id of some libraries is their name, which their version may follow.
+    fn by_client_id(id: &str) -> Option<Self> {
+        let defaults = [
+            ("aiokafka-", Library::Aiokafka),
+            ("kafka-python-", Library::KafkaPython),
+            ("kafkajs", Library::KafkaJs),
+            ("sarama", Library::Sarama),
+        ];
+        defaults
+            .into_iter()
+            .find_map(|(prefix, library)| Some(Self::new(library, id.strip_prefix(prefix)?)))
+    }
+
+    fn new(library: Library, version: &str) -> Self {
         let release = Release::parse(version)
             .filter(|release| library != Library::Sarama || *release >= SARAMA_WITH_OWN_VERSION);
-        Some(Self { library, release })
+        Self { library, release }
     }
-}
-
-fn by_software<'a>(name: &str, version: &'a str, client_id: &str) -> Option<(Library, &'a str)> {
-    // A wrapper of librdkafka sends a version such as `2.16.0-rdkafka-2.16.0`.
-    if let Some((_, inner)) = version.split_once("-rdkafka-") {
-        return Some((Library::Librdkafka, inner));
-    }
-    let library = match name {
-        "librdkafka" => Library::Librdkafka,
-        "kafka-python" => Library::KafkaPython,
-        "platformatic-kafka" => Library::Platformatic,
-        "sarama" => Library::Sarama,
-        "apache-kafka-java" if client_id.contains("-StreamThread-") => Library::KafkaStreams,
-        _ => return None,
-    };
-    Some((library, version))
-}
-
-/// Returns the library, and the rest of the id, which may be its version.
-fn by_client_id(id: &str) -> Option<(Library, &str)> {
-    let defaults = [
-        ("aiokafka-", Library::Aiokafka),
-        ("kafka-python-", Library::KafkaPython),
-        ("kafkajs", Library::KafkaJs),
-        ("sarama", Library::Sarama),
-    ];
-    defaults
-        .into_iter()
-        .find_map(|(prefix, library)| Some((library, id.strip_prefix(prefix)?)))
 }
 
 impl Release {

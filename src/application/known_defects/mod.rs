@@ -12,10 +12,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use self::library::{ClientLibrary, Library, Release};
-use self::signatures::{ClientTraffic, Sighting};
+use self::signatures::{ClientTraffic, SignatureMatch};
 use self::table::DEFECTS;
 use crate::Recording;
 use crate::finding::{Finding, FindingKind, Severity};
+use crate::round::RoundStatus;
 
 /// A row of the table.
 struct KnownDefect {
@@ -30,7 +31,7 @@ struct KnownDefect {
     report: Option<&'static str>,
     /// What a user can do without an upgrade.
     workaround: Option<&'static str>,
-    signature: fn(&ClientTraffic<'_>) -> Option<Sighting>,
+    signature: fn(&ClientTraffic<'_>) -> Option<SignatureMatch>,
 }
 
 /// What a defect does to a correct service.
@@ -75,8 +76,8 @@ pub(crate) fn find(recording: &Recording, findings: &[Finding]) -> Vec<FoundDefe
             index,
         };
         for defect in DEFECTS.iter().filter(|defect| defect.may_affect(library)) {
-            let sighting = (defect.signature)(&own);
-            found.extend(sighting.map(|sighting| defect.describe(&client.id, library, sighting)));
+            let matched = (defect.signature)(&own);
+            found.extend(matched.map(|matched| defect.describe(&client.id, library, matched)));
         }
     }
     found
@@ -91,8 +92,13 @@ impl KnownDefect {
         client.library == self.library && client.release.is_none_or(is_affected)
     }
 
-    fn describe(&self, client_id: &str, library: ClientLibrary, sighting: Sighting) -> FoundDefect {
-        let mut details = vec![sighting.text];
+    fn describe(
+        &self,
+        client_id: &str,
+        library: ClientLibrary,
+        matched: SignatureMatch,
+    ) -> FoundDefect {
+        let mut details = vec![matched.text];
         details.extend(self.report.map(|url| format!("the bug report: {url}")));
         details.push(match self.repaired_in {
             Some(release) => format!("upgrade the library: release {release} repairs this"),
@@ -105,12 +111,21 @@ impl KnownDefect {
             details,
             harm: self.harm,
             is_error: self.harm != Harm::Stall || self.repaired_in.is_some(),
-            at: sighting.at,
+            at: matched.at,
         }
     }
 }
 
 impl FoundDefect {
+    /// The status of a round that has met this defect, and nothing worse.
+    pub(crate) fn status(&self) -> RoundStatus {
+        if self.is_error {
+            RoundStatus::LibraryDefect(self.message.clone())
+        } else {
+            RoundStatus::Warned(self.message.clone())
+        }
+    }
+
     pub(crate) fn finding(&self) -> Finding {
         Finding {
             severity: if self.is_error {

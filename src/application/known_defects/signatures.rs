@@ -22,6 +22,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A service that exits this often in a row does not recover.
 const REPEATED_EXITS: usize = 2;
+/// librdkafka fails to rebuild a batch only if it wakes up between the retry times of the first and the last record. Those
+/// differ by well under a microsecond for each record, so the exit after a smaller batch has another cause.
+const MIN_LARGE_BATCH: u32 = 50;
 const TRANSACTION_REQUESTS: [FaultApi; 5] = [
     FaultApi::InitProducerId,
     FaultApi::AddPartitionsToTxn,
@@ -39,7 +42,7 @@ pub(super) struct ClientTraffic<'a> {
     pub index: usize,
 }
 
-pub(super) struct Sighting {
+pub(super) struct SignatureMatch {
     pub at: Duration,
     /// Describes the traffic for the user.
     pub text: String,
@@ -52,7 +55,7 @@ struct ErrorResponse {
     code: i16,
 }
 
-impl Sighting {
+impl SignatureMatch {
     fn new(at: Duration, event: &str) -> Self {
         Self {
             at,
@@ -156,7 +159,8 @@ impl<'a> ClientTraffic<'a> {
 
     /// The batches with the sequence number of an earlier batch that had other records.
     fn reused_sequences(&self) -> impl Iterator<Item = &'a SentBatch> {
-        let first_batches = FirstBatchBySequence::new(self.batches());
+        let without_error = self.batches().filter(|batch| error_of(batch).is_none());
+        let first_batches = FirstBatchBySequence::new(without_error);
         self.batches()
             .filter(move |batch| first_batches.is_reuse(batch))
     }
@@ -169,15 +173,15 @@ fn error_of(batch: &SentBatch) -> Option<ResponseError> {
     }
 }
 
-fn describe_reuse(batch: &SentBatch) -> Sighting {
+fn describe_reuse(batch: &SentBatch) -> SignatureMatch {
     let event = format!(
         "new records for {} had the sequence number {} of earlier ones",
         batch.partition, batch.sequence
     );
-    Sighting::new(batch.sent, &event)
+    SignatureMatch::new(batch.sent, &event)
 }
 
-pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let reset = own.traffic().resumptions.iter().find(|resumption| {
         resumption.client == own.index && resumption.follows_error && resumption.has_jumped()
     })?;
@@ -185,10 +189,10 @@ pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option
         "its OffsetFetch had failed, and it read {} from offset {} instead of the committed offset {}",
         reset.partition, reset.position, reset.committed
     );
-    Some(Sighting::new(reset.at, &event))
+    Some(SignatureMatch::new(reset.at, &event))
 }
 
-pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let refusal = own.refusals(FaultApi::OffsetFetch).next_back()?;
     let is_moved = [
         ResponseError::NotCoordinator,
@@ -203,20 +207,20 @@ pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<Sighting>
         "its OffsetFetch got {}; it found the coordinator again, but did not repeat the request",
         ErrorCode(refusal.code).name()
     );
-    (is_moved && is_abandoned).then(|| Sighting::new(refusal.at, &event))
+    (is_moved && is_abandoned).then(|| SignatureMatch::new(refusal.at, &event))
 }
 
-pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let exit = own.stall_after_coordinator_exit()?;
     (!own.has_succeeded_since(FaultApi::FindCoordinator, exit)).then(|| {
-        Sighting::new(
+        SignatureMatch::new(
             exit,
             "its coordinator went down, and it has not asked for another one since",
         )
     })
 }
 
-pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let exit = own.stall_after_coordinator_exit()?;
     let found = own
         .client()
@@ -227,12 +231,12 @@ pub(super) fn drops_request_for_new_coordinator(own: &ClientTraffic<'_>) -> Opti
         .iter()
         .any(|api| own.has_result_since(*api, found));
     let event = "its coordinator went down; it found the next one, but completed no request there";
-    (found > exit && !has_result).then(|| Sighting::new(exit, event))
+    (found > exit && !has_result).then(|| SignatureMatch::new(exit, event))
 }
 
 /// One call of the library sends both requests, so a service cannot stall between them by itself. The library loses its
 /// coordinator if that node exits, but also if all connections are reset.
-pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let added = own
         .client()
         .last_success
@@ -245,10 +249,10 @@ pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option
     let is_hung =
         own.is_stalled(added, silence) && !own.has_result_since(FaultApi::TxnOffsetCommit, added);
     let event = "its AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
-    is_hung.then(|| Sighting::new(added, event))
+    is_hung.then(|| SignatureMatch::new(added, event))
 }
 
-pub(super) fn forgets_batch_after_epoch_bump(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn forgets_batch_after_epoch_bump(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let fenced = own
         .batches()
         .rfind(|batch| error_of(batch) == Some(ResponseError::InvalidProducerEpoch))?;
@@ -266,10 +270,10 @@ pub(super) fn forgets_batch_after_epoch_bump(own: &ClientTraffic<'_>) -> Option<
         "it got INVALID_PRODUCER_EPOCH and raised its epoch, but never repeated a batch for {}",
         forgotten.partition
     );
-    is_hung.then(|| Sighting::new(fenced.ended, &event))
+    is_hung.then(|| SignatureMatch::new(fenced.ended, &event))
 }
 
-pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let synced = own.client().last_success.get(&FaultApi::SyncGroup)?.at;
     let is_silent = [
         FaultApi::Heartbeat,
@@ -282,18 +286,20 @@ pub(super) fn is_silent_after_sync(own: &ClientTraffic<'_>) -> Option<Sighting> 
             && own.refusals(api).all(|refusal| refusal.at < synced)
     });
     (is_silent && own.is_stalled(synced, RECONNECT_TIMEOUT)).then(|| {
-        Sighting::new(
+        SignatureMatch::new(
             synced,
             "it got its assignment, and has sent no heartbeat and no OffsetFetch since",
         )
     })
 }
 
-pub(super) fn reuses_sequence(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn reuses_sequence(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     own.reused_sequences().next().map(describe_reuse)
 }
 
-pub(super) fn reuses_sequence_after_stale_metadata(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn reuses_sequence_after_stale_metadata(
+    own: &ClientTraffic<'_>,
+) -> Option<SignatureMatch> {
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     let stale = own
         .refusals(FaultApi::Metadata)
@@ -303,7 +309,7 @@ pub(super) fn reuses_sequence_after_stale_metadata(own: &ClientTraffic<'_>) -> O
         .map(describe_reuse)
 }
 
-pub(super) fn exits_instead_of_retry(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn exits_instead_of_retry(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let is_repeated = |failed: &SentBatch| {
         own.batches().any(|later| {
             later.sent > failed.sent
@@ -321,22 +327,30 @@ pub(super) fn exits_instead_of_retry(own: &ClientTraffic<'_>) -> Option<Sighting
             .filter_map(error_of)
             .any(|error| !error.is_retriable() && error != ResponseError::OutOfOrderSequenceNumber)
     };
+    // After an error of Metadata, the library fails its waiting records, and a correct service may exit for that.
+    let meets_metadata_error = |failed: &SentBatch| {
+        own.refusals(FaultApi::Metadata)
+            .any(|error| error.at.abs_diff(failed.ended) < RETRY_TIMEOUT)
+    };
     let dropped = own
         .batches()
-        .filter(|batch| batch.idempotent && batch.records > 1)
+        .filter(|batch| batch.idempotent && batch.records >= MIN_LARGE_BATCH)
         .filter(|batch| error_of(batch).is_some_and(|error| error.is_retriable()))
         .rfind(|batch| {
-            is_followed_by_exit(batch) && !is_repeated(batch) && !has_other_error(batch)
+            is_followed_by_exit(batch)
+                && !is_repeated(batch)
+                && !has_other_error(batch)
+                && !meets_metadata_error(batch)
         })?;
     let event = format!(
         "a batch of {} for {} got a retriable error, and the service exited without a retry",
         format_count(dropped.records.into(), "record"),
         dropped.partition
     );
-    Some(Sighting::new(dropped.ended, &event))
+    Some(SignatureMatch::new(dropped.ended, &event))
 }
 
-pub(super) fn commits_before_split_batch(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn commits_before_split_batch(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let commits = &own.traffic().commits;
     let mut too_large = own.batches().filter(|batch| {
         error_of(batch) == Some(ResponseError::MessageTooLarge) && !batch.transactional
@@ -354,7 +368,7 @@ pub(super) fn commits_before_split_batch(own: &ClientTraffic<'_>) -> Option<Sigh
         (!is_acked_before).then_some(commit)
     })?;
     has_early_commit.then(|| {
-        Sighting::new(commit.at, "it committed offsets, although no part of a batch that had got MESSAGE_TOO_LARGE was acknowledged yet")
+        SignatureMatch::new(commit.at, "it committed offsets, although no part of a batch that had got MESSAGE_TOO_LARGE was acknowledged yet")
     })
 }
 
@@ -384,16 +398,18 @@ fn fetches_of_aborted_records<'a>(
         .map(|fetch| fetch.at)
 }
 
-pub(super) fn exits_while_skipping_aborted_records(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn exits_while_skipping_aborted_records(
+    own: &ClientTraffic<'_>,
+) -> Option<SignatureMatch> {
     exits_at_abort_marker(own).filter(|_| own.client().reads_committed)
 }
 
 /// A service that is given a marker as a record copies it, or cannot parse it.
-pub(super) fn returns_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn returns_marker(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     copies_marker(own).or_else(|| exits_at_abort_marker(own))
 }
 
-fn exits_at_abort_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+fn exits_at_abort_marker(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let first = fetches_of_aborted_records(own).next()?;
     let is_after_marker = |exit: &Duration| {
         fetches_of_aborted_records(own).any(|fetch| (fetch..fetch + RETRY_TIMEOUT).contains(exit))
@@ -407,14 +423,14 @@ fn exits_at_abort_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
         .iter()
         .any(|finding| finding.kind == FindingKind::Pending);
     (exits >= REPEATED_EXITS && is_waiting).then(|| {
-        Sighting::new(
+        SignatureMatch::new(
             first,
             "it fetched an abort marker, and the service has exited after each such fetch",
         )
     })
 }
 
-pub(super) fn returns_aborted_records(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn returns_aborted_records(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let has_output = own.findings.iter().any(|finding| {
         [FindingKind::AbortedInput, FindingKind::UnexpectedOutput].contains(&finding.kind)
     });
@@ -422,13 +438,13 @@ pub(super) fn returns_aborted_records(own: &ClientTraffic<'_>) -> Option<Sightin
         return None;
     }
     let fetch = fetches_of_aborted_records(own).next()?;
-    Some(Sighting::new(
+    Some(SignatureMatch::new(
         fetch,
         "it fetched aborted records with read_committed, and the service wrote outputs for them",
     ))
 }
 
-fn copies_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
+fn copies_marker(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let recording = own.recording;
     let has_copy = recording.topics.logs.iter().any(|(partition, log)| {
         let mut records = log.batches.iter().flat_map(|batch| &batch.records);
@@ -444,13 +460,13 @@ fn copies_marker(own: &ClientTraffic<'_>) -> Option<Sighting> {
         return None;
     }
     let fetch = fetches_of_aborted_records(own).next()?;
-    Some(Sighting::new(
+    Some(SignatureMatch::new(
         fetch,
         "it fetched an abort marker, and the service wrote an output with the key of that marker",
     ))
 }
 
-pub(super) fn is_fenced_at_each_start(own: &ClientTraffic<'_>) -> Option<Sighting> {
+pub(super) fn is_fenced_at_each_start(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
     let fenced: Vec<_> = own
         .refusals(FaultApi::InitProducerId)
         .filter(|refusal| refusal.code == ResponseError::ProducerFenced.code())
@@ -462,7 +478,7 @@ pub(super) fn is_fenced_at_each_start(own: &ClientTraffic<'_>) -> Option<Sightin
         .filter(|exit| *exit > first)
         .count();
     (exits >= REPEATED_EXITS && fenced.len() >= REPEATED_EXITS).then(|| {
-        Sighting::new(
+        SignatureMatch::new(
             first,
             "the InitProducerId of a new process got PRODUCER_FENCED, and so did each later one",
         )

@@ -14,7 +14,7 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
         library: Aiokafka,
         since: Release(0, 13, 0),
         repaired_in: None,
-        behavior: "takes an error of OffsetFetch for a group without offsets, and so skips or repeats records",
+        behavior: "treats a failed OffsetFetch as if the group had no offsets, and so skips or repeats records",
         harm: WrongRecords,
         report: None,
         workaround: Some(

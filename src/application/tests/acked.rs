@@ -3,6 +3,7 @@
 use chronik_protocol::records::BatchBuilder;
 use chronik_registry::client::Decoder;
 use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
+use kafka_protocol::ResponseError;
 
 use super::*;
 use crate::finding::FindingKind::TornTransaction;
@@ -69,6 +70,19 @@ fn a_batch_with_the_sequence_number_of_another_one_is_lost_by_the_client() {
     assert!(
         message(dropped().last(|batch| batch.sequence = b'a'.into())).contains("sequence number")
     );
+    let after_error = |error: ResponseError| {
+        let result = BatchResult::Unacked {
+            error: Some(error.code()),
+            digests: vec![b'a'.into()],
+        };
+        let run = run().sent("a", result).stored("out", "a");
+        message(
+            run.sent("b", AT_START)
+                .last(|batch| batch.sequence = b'a'.into()),
+        )
+    };
+    assert!(after_error(ResponseError::RequestTimedOut).contains("sequence number"));
+    assert!(after_error(ResponseError::NotEnoughReplicas).contains("by the cluster"));
 }
 
 impl Recording {

@@ -115,6 +115,63 @@ fn a_consumer_must_go_on_without_a_node_once_the_cluster_has_recovered() {
 }
 
 #[test]
+fn another_group_that_reads_the_same_partition_does_not_hide_a_stuck_consumer() {
+    let another_group_reads = |run: &mut Run| {
+        run.traffic.clients.push(Client {
+            groups: ["audit".into()].into(),
+            ..Client::default()
+        });
+        let fetch = FetchedRange {
+            client: 1,
+            records: 0,
+            ..run.traffic.fetches[0].clone()
+        };
+        run.traffic.fetches.push(fetch);
+        let commit = CommittedOffset {
+            client: 1,
+            group: "audit".into(),
+            at: run.traffic.now,
+            ..run.traffic.commits[0].clone()
+        };
+        run.traffic.commits.push(commit);
+    };
+    run()
+        .stored("in", "ab")
+        .fetched(0, 2)
+        .committed(1)
+        .alive_for(40)
+        .with(another_group_reads)
+        .finds(&[StuckGroup]);
+}
+
+#[test]
+fn an_input_that_was_passed_before_the_recording_is_not_called_lost() {
+    let restarted = || {
+        run()
+            .expect("in -> out")
+            .stored("in", "ab")
+            .resumed(1)
+            .fetched(1, 2)
+    };
+    restarted().acked("b").committed(2).finds(&[Undecided]);
+    restarted().committed(2).finds(&[MissingOutput, Undecided]);
+}
+
+#[test]
+fn a_producer_must_retry_without_a_node_once_the_cluster_has_recovered() {
+    let hanging = || {
+        run()
+            .acked("a")
+            .failed("b")
+            .node_stays_down()
+            .with(|run| run.traffic.open_connections = 1)
+    };
+    hanging().after(30).finds(&[Undecided]);
+    hanging().after(40).finds(&[Unacked]);
+    hanging().after(40).failed("b").finds(&[Undecided]);
+}
+
+#[test]
 fn a_consumer_that_waits_for_an_open_transaction_is_not_stuck() {
     behind()
         .alive_for(50)

@@ -86,6 +86,9 @@ pub(super) trait Environment {
     /// Leaves out the partitions that have no leader.
     async fn leaders(&self) -> Result<BTreeMap<Partition, NodeId>>;
 
+    /// The lowest replication factor of all partitions.
+    async fn fewest_replicas(&self) -> Result<usize>;
+
     /// `None` if the coordinator's address is not that of a node.
     async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>>;
 

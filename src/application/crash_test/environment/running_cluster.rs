@@ -217,6 +217,17 @@ impl Environment for RunningCluster<'_> {
         Ok(partitions(&view).filter_map(with_leader).collect())
     }
 
+    async fn fewest_replicas(&self) -> Result<usize> {
+        let view = self.reader.fetch_metadata().await?;
+        Ok(view
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| partition.replicas.len())
+            .min()
+            .unwrap_or_default())
+    }
+
     async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>> {
         let reader = &self.reader;
         let address = reader.coordinator_address(key_type, key).await?;

@@ -40,11 +40,10 @@ use super::error::{CrashTestError, Outcome};
 use super::feed::{Feed, FeedCommand, Input};
 use super::instances::Instances;
 use super::launcher::Launcher;
+use super::notes::{RoundNotes, TestNotes};
 use super::profile::ServiceProfile;
 use super::wait_limits::WaitLimits;
-use super::{CrashTestPlan, LOG_MARK, Round};
-use crate::known_defects::FoundDefect;
-use crate::round::SurvivedOutage;
+use super::{CrashTestPlan, LOG_MARK};
 
 /// The time between two records of the steady feed, and between two looks at the relays.
 const TICK: Duration = Duration::from_millis(25);
@@ -72,20 +71,6 @@ pub(super) struct Testbed<'a> {
     pub relays: Vec<DependencyRelay>,
 }
 
-/// The results of the rounds that the report needs in addition to their statuses.
-#[derive(Default)]
-pub(super) struct RoundNotes {
-    /// The error of the present sweep that has hit last.
-    pub last_fault: Option<Round>,
-    /// The error of the present sweep that has shown a defect.
-    pub defect_fault: Option<Round>,
-    /// See [`RoundResult::outage`](crate::round::RoundResult::outage).
-    pub outage: Option<SurvivedOutage>,
-    pub defects: Vec<FoundDefect>,
-    /// See [`CrashTestResult::second_instance`](crate::round::CrashTestResult::second_instance).
-    pub second_instance: Option<String>,
-}
-
 /// Each method fails if the service cannot be run, or the cluster cannot be controlled, fed or read.
 pub(super) struct Harness<'a> {
     plan: CrashTestPlan,
@@ -97,7 +82,8 @@ pub(super) struct Harness<'a> {
     instances: Instances,
     checker: Checker,
     profile: ServiceProfile,
-    notes: RoundNotes,
+    round_notes: RoundNotes,
+    test_notes: TestNotes,
     /// The Kafka requests of the service, as counted at the last tick.
     activity: Activity,
     /// The Kafka requests of the service, as counted when the newest instance started.
@@ -131,7 +117,8 @@ impl<'a> Harness<'a> {
             relays: testbed.relays,
             instances: Instances::default(),
             profile: ServiceProfile::default(),
-            notes: RoundNotes::default(),
+            round_notes: RoundNotes::default(),
+            test_notes: TestNotes::default(),
             activity: Activity::default(),
             before_start: Activity::default(),
             cluster_started: now - uptime,
@@ -196,8 +183,17 @@ impl<'a> Harness<'a> {
 
     /// Ends all faults of requests and of dependencies. Killed nodes stay down.
     pub(super) async fn release_all(&self) -> Outcome {
-        self.relays.iter().for_each(DependencyRelay::heal);
+        self.heal_dependencies();
         Ok(self.environment.heal(HealScope::Network).await?)
+    }
+
+    pub(super) fn heal_dependencies(&self) {
+        self.relays.iter().for_each(DependencyRelay::heal);
+    }
+
+    /// The connections and requests to dependencies that faults have failed so far.
+    pub(super) fn dependency_failures(&self) -> u64 {
+        self.relays.iter().map(DependencyRelay::failures).sum()
     }
 
     /// Waits for a step of the service, for as long as the user allows, and shows `what` meanwhile. Returns whether the

@@ -3,53 +3,41 @@
 use tokio::time::Instant;
 
 use super::{Harness, Load};
-use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
+use crate::crash_test::error::{Outcome, RoundEnd, status_so_far};
 use crate::crash_test::feed::Input;
-use crate::crash_test::wait_limits::MOMENT;
+use crate::crash_test::wait_limits::{MAX_DEFECTS_IN_A_ROW, MOMENT};
 use crate::known_defects::{FoundDefect, Harm};
 use crate::round::RoundStatus;
 
-/// A service that meets this many defects in a row does not recover from them.
-const MAX_DEFECTS_IN_A_ROW: usize = 4;
-
 impl Harness<'_> {
-    /// If a known defect has ended a part of a round, notes that defect, and gets the service working again. The part then
-    /// has a status that does not end the test.
-    pub(crate) async fn go_on_after_defects(&mut self, mut outcome: Outcome) -> Outcome {
-        let mut worst = RoundStatus::Passed;
-        for count in 1.. {
-            let Err(RoundEnd::Defect(defect)) = outcome else {
-                break;
-            };
+    /// Like [`status_so_far`]. But if `outcome` is a known defect of a library, it adds the defect to the notes, and
+    /// restarts the service. The round fails if the service does not recover.
+    pub(crate) async fn recover_from_defects(
+        &mut self,
+        mut outcome: Outcome,
+    ) -> Outcome<RoundStatus> {
+        let mut count = 0;
+        while let Err(RoundEnd::Defect(defect)) = outcome {
             self.note_defect(&defect);
-            if defect.harm == Harm::CrashLoop || count == MAX_DEFECTS_IN_A_ROW {
-                return Err(RoundEnd::Status(RoundStatus::Failed(defect.message)));
-            }
+            count += 1;
+            let failure = Err(RoundEnd::Status(RoundStatus::Failed(
+                defect.message.clone(),
+            )));
             outcome = match defect.harm {
+                _ if count == MAX_DEFECTS_IN_A_ROW => failure,
+                Harm::CrashLoop => failure,
                 Harm::WrongRecords => self.start_over().await,
-                _ => self.restart_and_catch_up().await,
+                Harm::Stall | Harm::Exit => self.restart_and_catch_up().await,
             };
-            worst = worst.or_worse(if defect.is_error {
-                RoundStatus::LibraryDefect(defect.message)
-            } else {
-                RoundStatus::Warned(defect.message)
-            });
         }
-        end_with(worst.or_worse(status_so_far(outcome)?))
+        status_so_far(outcome)
     }
 
     fn note_defect(&mut self, defect: &FoundDefect) {
         self.checker.defects_handled_until = self.cluster_started.elapsed();
         self.mark(&defect.message);
-        if self
-            .notes
-            .defects
-            .iter()
-            .all(|known| known.message != defect.message)
-        {
-            self.notes.defects.push(defect.clone());
-            self.notes.defect_fault = self.notes.last_fault;
-        }
+        self.round_notes.note_defect(defect);
+        self.test_notes.note_defect(defect);
     }
 
     async fn restart_and_catch_up(&mut self) -> Outcome {

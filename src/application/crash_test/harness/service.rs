@@ -61,7 +61,7 @@ impl Harness<'_> {
         self.record(ServiceFault::Kill).await?;
         // Messages that are held must not arrive afterwards.
         self.relays.iter().for_each(DependencyRelay::cut_off);
-        self.relays.iter().for_each(DependencyRelay::heal);
+        self.heal_dependencies();
         self.confirm_disconnected().await?;
         self.remove_unassigned_members().await
     }

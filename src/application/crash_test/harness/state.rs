@@ -7,15 +7,17 @@ use chronik_supervisor::traffic::{Activity, Partition};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{Harness, RoundNotes};
-use crate::crash_test::CrashTestPlan;
+use super::Harness;
 use crate::crash_test::checker::Checker;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::environment::Environment;
 use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::feed::{BadInput, FedRecord, Feed, Input};
 use crate::crash_test::instances::Instances;
+use crate::crash_test::notes::{RoundNotes, TestNotes};
 use crate::crash_test::profile::ServiceProfile;
+use crate::crash_test::{CrashTestPlan, Round};
+use crate::round::SurvivedOutage;
 
 impl Harness<'_> {
     pub(crate) fn plan(&self) -> &CrashTestPlan {
@@ -71,8 +73,21 @@ impl Harness<'_> {
         &mut self.profile
     }
 
-    pub(crate) fn notes_mut(&mut self) -> &mut RoundNotes {
-        &mut self.notes
+    /// Names the error of a sweep to which a failure from now on is narrowed down. `None` stands for the whole sweep.
+    pub(crate) fn note_hit_error(&mut self, error: Option<Round>) {
+        self.round_notes.last_hit_error = error;
+    }
+
+    pub(crate) fn note_outage(&mut self, outage: SurvivedOutage) {
+        self.round_notes.outage = Some(outage);
+    }
+
+    pub(crate) fn note_second_instance_warning(&mut self, message: String) {
+        self.test_notes.second_instance = Some(message);
+    }
+
+    pub(in crate::crash_test) fn take_test_notes(&mut self) -> TestNotes {
+        std::mem::take(&mut self.test_notes)
     }
 
     pub(crate) fn watch_waiting_for(&self) -> watch::Receiver<String> {
@@ -116,10 +131,11 @@ impl Harness<'_> {
         self.checker.untested_stores.retain(|store| !was_hit(store));
     }
 
-    /// Forgets how the instances of the last round have ended.
-    pub(crate) fn end_round(&mut self) {
+    /// Forgets how the instances of the round have ended, and returns its notes.
+    pub(in crate::crash_test) fn end_round(&mut self) -> RoundNotes {
         self.instances.has_exited_before_children = false;
         self.instances.may_have_killed_children = false;
+        std::mem::take(&mut self.round_notes)
     }
 
     /// Stops the service without recording that as a fault. Fails if a client stays connected.

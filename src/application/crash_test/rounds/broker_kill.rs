@@ -4,12 +4,16 @@
 use chronik_client::admin::CoordinatorOf;
 use chronik_model::NodeId;
 use chronik_supervisor::{Fault, ProcessFault};
+use tokio::time::Instant;
 
 use super::shared::requests::used_leaders;
-use crate::crash_test::error::{Outcome, RoundEnd};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::KAFKA_OUTAGE;
+
+/// With fewer replicas, a partition has no majority after the loss of one.
+const MIN_REPLICAS: usize = 3;
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
@@ -17,7 +21,7 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
     let leader = leaders
         .first()
         .ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))?;
-    kill(harness, *leader).await
+    kill(harness, *leader).await.map(drop)
 }
 
 /// Kills the coordinator of the group that has committed last.
@@ -43,37 +47,58 @@ async fn kill_coordinator(
     let unknown = || RoundEnd::missed("the test cannot tell which broker is the coordinator");
     let key = key.ok_or_else(unknown)?;
     let coordinator = harness.environment().coordinator(key_type, &key).await?;
-    kill(harness, coordinator.ok_or_else(unknown)?).await
+    let commits = kill(harness, coordinator.ok_or_else(unknown)?).await?;
+    // Outputs do not show that the service has found the new coordinator of its group.
+    let has_committed = |harness: &Harness<'_>| harness.activity().commits > commits;
+    if key_type == CoordinatorOf::Group && !has_committed(harness) {
+        harness
+            .wait_for("a commit", Load::Steady, has_committed)
+            .await?;
+    }
+    Ok(())
 }
 
-async fn kill(harness: &mut Harness<'_>, node: NodeId) -> Outcome {
+/// Returns when the service has caught up without the node. The result is the number of commits before the kill.
+async fn kill(harness: &mut Harness<'_>, node: NodeId) -> Outcome<u64> {
     let partitions = harness.environment().leaders().await?.len();
     harness
         .inject(Fault::Process(node, ProcessFault::Kill))
         .await?;
+    let commits = harness.environment().activity().await?.commits;
     let outage = KAFKA_OUTAGE.max(harness.environment().properties().election_delay);
     harness.pass_time(Load::Steady, outage + MOMENT).await?;
-    if !has_failed_over(harness, node, partitions).await? {
-        return Err(RoundEnd::not_tested(
-            "the other brokers did not take over from the killed one in time; give each topic three replicas, and a min.insync.replicas of at most 2",
-        ));
-    }
-    harness.catch_up().await
+    wait_for_failover(harness, node, partitions).await?;
+    // After a stall of the library, the restarted service must catch up while the node is still down.
+    let outcome = harness.catch_up().await;
+    end_with(harness.recover_from_defects(outcome).await?)?;
+    Ok(commits)
 }
 
-/// Waits until the feed is written, and the other nodes lead this many partitions. Returns whether that happened in time.
-async fn has_failed_over(
+/// Waits until the feed is written, and each of the `partitions` has a leader other than `killed`. Ends the round if that
+/// does not happen in time.
+async fn wait_for_failover(
     harness: &mut Harness<'_>,
     killed: NodeId,
     partitions: usize,
-) -> Outcome<bool> {
-    for _ in 0..KAFKA_OUTAGE.div_duration_f32(MOMENT) as u32 {
+) -> Outcome {
+    let deadline = Instant::now() + KAFKA_OUTAGE;
+    loop {
         let leaders = harness.environment().leaders().await?;
         let served = leaders.values().filter(|leader| **leader != killed).count();
         if served >= partitions && !harness.environment().has_queued_records() {
-            return Ok(true);
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let is_slow = served < partitions
+                && harness.environment().fewest_replicas().await? >= MIN_REPLICAS;
+            return Err(if is_slow {
+                RoundEnd::missed("the other brokers did not take over from the killed one in time")
+            } else {
+                RoundEnd::not_tested(
+                    "a topic cannot be used without the killed broker; give each topic three replicas, and a min.insync.replicas of at most 2",
+                )
+            });
         }
         harness.pass_time(Load::Idle, MOMENT).await?;
     }
-    Ok(false)
 }

@@ -1,10 +1,13 @@
 //! The state that each round aims at, as the recorded traffic shows it. A round passes only with its evidence.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::{FaultPeriod, FetchedRange, IncidentKind, Traffic};
-use chronik_supervisor::{Fault, FaultApi, ProcessFault, ServiceFault};
+use chronik_supervisor::{
+    ClientEffect, DependencyFault, Fault, FaultApi, ProcessFault, ServiceFault,
+};
 use kafka_protocol::ResponseError;
 
 use crate::Recording;
@@ -21,10 +24,15 @@ const LOST_MEMBERSHIP: [ResponseError; 5] = [
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Evidence {
-    /// The rules hold, which needs inputs and outputs. The check at the end of each round shows that.
+    /// No evidence beyond the check of the rules, which passes only if there are inputs and outputs.
     Outputs,
     RequestHit,
+    /// A request has got an injected error.
+    RequestFailed,
+    /// A fault has held or dropped a message to a dependency, or its response.
     DependencyHit,
+    /// An outage has failed a connection or a request to a dependency.
+    DependencyFailed,
     /// When the service was killed or got SIGTERM, it had not yet committed some fetched inputs.
     UnfinishedInputs,
     AbortedInputFetched,
@@ -35,6 +43,10 @@ pub(crate) enum Evidence {
     RefusedCommit,
     /// The service has produced or fetched while a killed node was down.
     ProgressWithoutNode,
+    /// The service has committed offsets while a killed node was down.
+    CommitWithoutNode,
+    /// The service has ended a transaction while a killed node was down.
+    TransactionWithoutNode,
     /// The service has asked where a partition begins or ends.
     OffsetReset,
 }
@@ -43,6 +55,8 @@ pub(crate) enum Evidence {
 pub(crate) struct RoundTraffic<'a> {
     pub recording: &'a Recording,
     pub began: Duration,
+    /// The connections and requests to dependencies that faults have failed in this round.
+    pub dependency_failures: u64,
 }
 
 impl Evidence {
@@ -51,12 +65,9 @@ impl Evidence {
         match self {
             Self::Outputs => true,
             Self::RequestHit => faults.any(|period| matches!(period.fault, Fault::Client(_))),
-            Self::DependencyHit => faults.any(|period| {
-                matches!(
-                    period.fault,
-                    Fault::Application(ServiceFault::Dependency(..))
-                )
-            }),
+            Self::RequestFailed => faults.any(is_injected_error),
+            Self::DependencyHit => faults.any(is_fault_of_message),
+            Self::DependencyFailed => round.dependency_failures > 0,
             Self::UnfinishedInputs => faults.any(|period| round.has_interrupted_work(period)),
             Self::AbortedInputFetched => round.has_fetched_aborted_input(),
             Self::BadInputFetched => round.has_fetched_bad_input(),
@@ -65,7 +76,16 @@ impl Evidence {
             Self::RefusedCommit => round.has_lost_membership(|api| {
                 [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit].contains(&api)
             }),
-            Self::ProgressWithoutNode => faults.any(|period| round.has_worked_during_kill(period)),
+            Self::ProgressWithoutNode => round.down_times().any(|down| round.has_worked_in(&down)),
+            Self::CommitWithoutNode => round.down_times().any(|down| {
+                let commits = &round.traffic().commits;
+                commits.iter().any(|commit| down.contains(&commit.at))
+            }),
+            Self::TransactionWithoutNode => round.down_times().any(|down| {
+                let ends = &round.traffic().transaction_ends;
+                ends.iter()
+                    .any(|end| end.is_acked && down.contains(&end.sent))
+            }),
             Self::OffsetReset => round.has_succeeded(FaultApi::ListOffsets),
         }
     }
@@ -74,8 +94,10 @@ impl Evidence {
     pub(crate) fn describe_absence(self) -> &'static str {
         match self {
             Self::Outputs => "the service wrote no output",
-            Self::RequestHit => "the fault hit no request",
-            Self::DependencyHit => "the fault hit no request to the dependency",
+            Self::RequestHit | Self::RequestFailed => "the fault hit no request",
+            Self::DependencyHit | Self::DependencyFailed => {
+                "the fault hit no request to the dependency"
+            }
             Self::UnfinishedInputs => {
                 "the service had committed all its inputs each time that it was stopped"
             }
@@ -89,11 +111,33 @@ impl Evidence {
             Self::ProgressWithoutNode => {
                 "the service neither produced nor fetched while the broker was down"
             }
+            Self::CommitWithoutNode => {
+                "the service committed no offset while its old coordinator was down"
+            }
+            Self::TransactionWithoutNode => {
+                "the service ended no transaction while its old coordinator was down"
+            }
             Self::OffsetReset => {
                 "the service never asked where a partition begins, so it may keep its offsets itself"
             }
         }
     }
+}
+
+fn is_injected_error(period: &FaultPeriod) -> bool {
+    matches!(&period.fault, Fault::Client(fault) if matches!(fault.effect, ClientEffect::Fail(..)))
+}
+
+/// The rounds record these faults only when they have a message.
+fn is_fault_of_message(period: &FaultPeriod) -> bool {
+    use DependencyFault::{FailMessage, HoldMessage, HoldResponse, LoseResponse};
+    matches!(
+        period.fault,
+        Fault::Application(ServiceFault::Dependency(
+            _,
+            HoldMessage(_) | HoldResponse(_) | FailMessage(_) | LoseResponse(_)
+        ))
+    )
 }
 
 impl RoundTraffic<'_> {
@@ -115,7 +159,7 @@ impl RoundTraffic<'_> {
             .filter(|fetch| fetch.at >= self.began)
     }
 
-    /// A service without an input topic has no commits, and the rounds hold its writes instead.
+    /// Whether a kill or a stop met fetched inputs without a commit. Always true for a service that reads no topic.
     fn has_interrupted_work(&self, period: &FaultPeriod) -> bool {
         if !matches!(
             period.fault,
@@ -195,9 +239,15 @@ impl RoundTraffic<'_> {
         })
     }
 
-    fn has_worked_during_kill(&self, period: &FaultPeriod) -> bool {
+    /// The times in which a killed node was down.
+    fn down_times(&self) -> impl Iterator<Item = RangeInclusive<Duration>> {
+        self.faults()
+            .filter(|period| matches!(period.fault, Fault::Process(_, ProcessFault::Kill)))
+            .map(|kill| kill.began..=kill.ended.unwrap_or(self.traffic().now))
+    }
+
+    fn has_worked_in(&self, down: &RangeInclusive<Duration>) -> bool {
         let traffic = self.traffic();
-        let down = period.began..=period.ended.unwrap_or(traffic.now);
         let has_produced = traffic.batches.iter().any(|batch| {
             down.contains(&batch.sent) && (batch.acks == 0 || batch.acked_offset().is_some())
         });
@@ -205,8 +255,7 @@ impl RoundTraffic<'_> {
             .fetches
             .iter()
             .any(|fetch| down.contains(&fetch.at) && fetch.records > 0);
-        matches!(period.fault, Fault::Process(_, ProcessFault::Kill))
-            && (has_produced || has_fetched)
+        has_produced || has_fetched
     }
 
     fn has_succeeded(&self, api: FaultApi) -> bool {

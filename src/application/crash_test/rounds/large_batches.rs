@@ -30,7 +30,7 @@ pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
 
     let error = KafkaError {
         only: Some(RequestFeature::SeveralRecords),
-        ..error_in(Situation::LeaderChange)
+        ..KafkaError::first_in(STEP, Situation::LeaderChange)
     };
     let exits = harness.instances().exits;
     release_burst(harness, error.effect(output.as_deref(), None)).await?;
@@ -58,7 +58,7 @@ async fn release_burst(harness: &mut Harness<'_>, fault: ClientEffect) -> Outcom
 /// Refuses each batch of several records as too large, gives the service time to commit, and kills it.
 pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
-    let error = error_in(Situation::BatchTooLarge);
+    let error = KafkaError::first_in(STEP, Situation::BatchTooLarge);
     let backlog = build_backlog(harness).await?;
     let refusals = harness
         .hold(error.effect(harness.checker().main_output(), None))
@@ -67,19 +67,13 @@ pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
     harness.release(backlog).await?;
     wait_until_hit(harness, refusals).await?;
     let until_commit = harness.profile().commit_interval.max(AUTO_COMMIT) + MOMENT;
-    // A later batch of one record would wait behind the refused ones, and hold up the flush before a commit.
+    // Feed nothing more. A new record would queue behind the refused batches, and delay the flush that precedes the commit.
     harness
         .wait(Load::Idle, until_commit, |harness| {
             harness.instances().exits > exits
         })
         .await?;
     harness.kill_and_restart().await
-}
-
-fn error_in(situation: Situation) -> KafkaError {
-    KafkaError::all_of(STEP)
-        .find(|error| error.situation == situation)
-        .expect("the table has such an error for Produce")
 }
 
 /// Ends the round if the service works off its backlog without a batch that `fault` could hit. A service that is slower

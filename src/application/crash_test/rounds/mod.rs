@@ -193,7 +193,7 @@ impl Round {
 
     pub(super) fn evidence(self) -> Evidence {
         match self.step {
-            // The service must have the records, so no fault holds this response.
+            // `kill-after-fetch` holds no response, because the service must receive the records before the kill.
             Some(FaultApi::Fetch) if self.kind.name == table::KILL_AFTER => {
                 Evidence::UnfinishedInputs
             }

@@ -4,7 +4,6 @@ use chronik_supervisor::{FaultApi, KafkaError};
 
 use super::shared::outage::{wait_for_reaction, wait_out_backoff};
 use super::shared::requests::{feed_until_hit, missed};
-use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -14,7 +13,7 @@ const STEP: FaultApi = FaultApi::Produce;
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     let error = KafkaError::all_of(STEP)
         .find(|error| !error.injected.is_executed && harness.activity().could_get(*error))
-        .expect("some error needs no feature");
+        .expect("each produce request can get NOT_LEADER_OR_FOLLOWER");
     let failures =
         |harness: &Harness<'_>| harness.activity().errors.get(&STEP).copied().unwrap_or(0);
     let before = failures(harness);
@@ -28,7 +27,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
         return Err(missed(STEP));
     }
     let backoff = wait_for_reaction(harness, failures, before).await?;
-    harness.relays().iter().for_each(DependencyRelay::heal);
+    harness.heal_dependencies();
     harness.release(outage).await?;
     wait_out_backoff(harness, backoff).await
 }

@@ -1,4 +1,4 @@
-//! `second-instance` for a service without a consumer group, such as the relay of an outbox. Both instances work under load.
+//! `second-instance` for a service without a consumer group, such as the publisher of an outbox. Both instances work under load.
 //!
 //! Many such services are meant to run only once. So a failure is only a warning, unless the user has asked for this round,
 //! or has said that several instances run.
@@ -25,10 +25,11 @@ const RESENDS: &str = "the service sends a record again if its ack is late, so t
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     let hold = measure_poll_interval(harness).await? + 2 * MOMENT;
-    let can_hold_acks = harness.regular_output().is_some() && !resends_alone(harness, hold).await?;
+    let can_hold_acks =
+        harness.regular_output().is_some() && !single_instance_resends(harness, hold).await?;
     let holds = Holds {
         time: hold,
-        has_acks: can_hold_acks,
+        includes_acks: can_hold_acks,
     };
     judge_two_instances(harness, holds).await?;
     if harness.regular_output().is_some() && !can_hold_acks && harness.relays().is_empty() {
@@ -44,7 +45,7 @@ struct Holds {
     /// Longer than the time between two polls.
     time: Duration,
     /// Whether acks are held too, and not only the requests to dependencies.
-    has_acks: bool,
+    includes_acks: bool,
 }
 
 async fn judge_two_instances(harness: &mut Harness<'_>, holds: Holds) -> Outcome {
@@ -57,7 +58,7 @@ async fn judge_two_instances(harness: &mut Harness<'_>, holds: Holds) -> Outcome
             Err(warn(harness, &why))
         }
         Err(RoundEnd::Status(RoundStatus::NotApplicable(why))) if is_required => {
-            Err(RoundEnd::not_tested(why))
+            Err(RoundEnd::missed(why))
         }
         Ok(()) if count_repeated_outputs(harness) > repeated_before => {
             let repeated = count_repeated_outputs(harness) - repeated_before;
@@ -86,7 +87,7 @@ async fn run_twice(harness: &mut Harness<'_>, holds: Holds) -> Outcome {
     if !harness.relays().is_empty() {
         hold_polls(harness, holds.time).await?;
     }
-    if holds.has_acks {
+    if holds.includes_acks {
         hold_acks(harness, holds.time).await?;
     }
     Ok(())
@@ -112,7 +113,7 @@ async fn hold_acks(harness: &mut Harness<'_>, time: Duration) -> Outcome {
 }
 
 /// Whether a single instance repeats outputs if its acks are held for this time. A second instance is not to blame then.
-async fn resends_alone(harness: &mut Harness<'_>, time: Duration) -> Outcome<bool> {
+async fn single_instance_resends(harness: &mut Harness<'_>, time: Duration) -> Outcome<bool> {
     let repeated_before = count_repeated_outputs(harness);
     hold_acks(harness, time).await?;
     Ok(count_repeated_outputs(harness) > repeated_before)
@@ -120,6 +121,7 @@ async fn resends_alone(harness: &mut Harness<'_>, time: Duration) -> Outcome<boo
 
 /// How long an input waits if it arrives right after the service has written its last outputs.
 async fn measure_poll_interval(harness: &mut Harness<'_>) -> Outcome<Duration> {
+    // The first catch-up ends right after a poll, so the second one takes a whole interval.
     harness.catch_up().await?;
     let began = Instant::now();
     harness.catch_up().await?;
@@ -140,6 +142,6 @@ fn count_repeated_outputs(harness: &Harness<'_>) -> usize {
 
 fn warn(harness: &mut Harness<'_>, why: &str) -> RoundEnd {
     let message = format!("while two instances ran, {why}");
-    harness.notes_mut().second_instance = Some(message.clone());
+    harness.note_second_instance_warning(message.clone());
     RoundEnd::Status(RoundStatus::Warned(message))
 }

@@ -40,14 +40,9 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
             first_statements.entry(statement).or_insert(sample);
         }
     }
-    let failures = harness.relays()[dependency].failures();
+    let mut has_repeated_all = !first_statements.is_empty();
     for (statement, sample) in first_statements {
-        reject_until_reaction(harness, dependency, statement, sample).await?;
-    }
-    if max_statements > 0 && harness.relays()[dependency].failures() == failures {
-        return Err(RoundEnd::missed(
-            "no statement came a second time, so the test could not fail one at each attempt",
-        ));
+        has_repeated_all &= reject_until_reaction(harness, dependency, statement, sample).await?;
     }
     let has_hit_batch = reject_within_batch(harness, dependency, max_statements).await?;
     if !has_hit_batch && max_statements == 0 {
@@ -56,6 +51,11 @@ async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcom
     }
     if samples > MAX_SAMPLES || max_statements == MAX_MESSAGES {
         return Err(sweep_was_cut("statements"));
+    }
+    if !has_repeated_all {
+        return Err(RoundEnd::not_tested(
+            "a statement did not come a second time, so the test could not fail it at each attempt",
+        ));
     }
     Ok(())
 }
@@ -86,13 +86,13 @@ async fn reject_each_statement(
     Ok(rejected)
 }
 
-/// Feeds one record of a sample, and fails each attempt of one of its statements.
+/// Feeds one record of a sample, and fails each attempt of one of its statements. Returns whether that statement came.
 async fn reject_until_reaction(
     harness: &mut Harness<'_>,
     dependency: usize,
     statement: Statement,
     sample: u64,
-) -> Outcome {
+) -> Outcome<bool> {
     let relay = harness.relays()[dependency].clone();
     let failures = relay.failures();
     record_fault(harness, dependency, DependencyFault::RejectRepeatedly).await?;
@@ -102,7 +102,8 @@ async fn reject_until_reaction(
     relay.heal();
     wait_out_backoff(harness, backoff).await?;
     record_fault(harness, dependency, DependencyFault::Up).await?;
-    harness.catch_up().await
+    harness.catch_up().await?;
+    Ok(relay.failures() > failures)
 }
 
 /// Lets the statements of one record pass, and hits the next one under load. Returns whether a statement got the error.

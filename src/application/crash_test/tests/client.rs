@@ -7,8 +7,8 @@ use std::time::Duration;
 use chronik_client::json_record::InputRecord;
 use chronik_protocol::records::Record;
 use chronik_supervisor::traffic::{
-    BatchResult, CommittedOffset, FetchedRange, Incident, IncidentKind, Partition, SentBatch,
-    Success, digest,
+    BatchResult, CommittedOffset, FetchedRange, Incident, IncidentKind, Partition, ProducerEpoch,
+    SentBatch, Success, TransactionEnd, digest,
 };
 use chronik_supervisor::{ClientEffect, Fault, FaultApi, HealScope, InjectedError, KafkaError};
 use kafka_protocol::ResponseError;
@@ -355,6 +355,24 @@ pub(super) fn store_offsets(state: &mut ClusterState, positions: &Positions, api
             });
         }
     }
+}
+
+/// Records the commit of a transaction of the instance with this number.
+pub(super) fn note_transaction_end(state: &mut ClusterState, instance: u32) {
+    state.activity.transactional_id = Some(instance.to_string());
+    let now = state.now();
+    state.traffic.transaction_ends.push(TransactionEnd {
+        producer: ProducerEpoch {
+            id: instance.into(),
+            epoch: 0,
+        },
+        is_commit: true,
+        is_acked: true,
+        is_late: false,
+        connection: 0,
+        idle_since: now,
+        sent: now,
+    });
 }
 
 fn note(state: &mut ClusterState, kind: IncidentKind) {

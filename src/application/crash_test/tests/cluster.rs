@@ -384,6 +384,10 @@ impl Environment for ModelCluster {
         Ok(state.logs.keys().filter_map(with_leader).collect())
     }
 
+    async fn fewest_replicas(&self) -> Result<usize> {
+        Ok(3)
+    }
+
     async fn coordinator(&self, key_type: CoordinatorOf, _: &str) -> Result<Option<NodeId>> {
         Ok(Some(match key_type {
             CoordinatorOf::Group => GROUP_COORDINATOR,

@@ -37,6 +37,8 @@ pub(super) enum Mistake {
     GivesUpAfter(u32),
     /// It does nothing while this node is down.
     WaitsForNode(NodeId),
+    /// It goes on writing while this node is down, but commits nothing.
+    CommitsOnlyWithNode(NodeId),
     /// It repeats a refused commit for ever, and does not poll meanwhile.
     RepeatsRefusedCommit,
     /// It discards all records once it has stood still for longer than `LEASE`, as if a lock had expired.

@@ -15,7 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::client::{
-    Failure, Fetched, ModelClient, Positions, Unanswered, check_member, store_offsets,
+    Failure, Fetched, ModelClient, Positions, Unanswered, check_member, note_transaction_end,
+    store_offsets,
 };
 use super::cluster::{ClusterState, ModelCluster, POLL, partition};
 use super::group::MemberState;
@@ -378,6 +379,11 @@ impl ServiceInstance {
         let (Some(member), Some(positions)) = (self.member, &self.positions) else {
             return Ok(());
         };
+        if let Some(Mistake::CommitsOnlyWithNode(node)) = self.service.mistake
+            && self.client.cluster.lock().killed_at(node).is_some()
+        {
+            return Ok(());
+        }
         let committed = self.client.cluster.lock().group.offsets.clone();
         if positions
             .iter()
@@ -406,7 +412,7 @@ impl ServiceInstance {
             .await?;
         let commit = |state: &mut ClusterState| {
             check_member(state, member, FaultApi::EndTxn)?;
-            state.activity.transactional_id = Some(self.number.to_string());
+            note_transaction_end(state, self.number);
             store_offsets(state, positions, FaultApi::TxnOffsetCommit);
             self.end_transaction(state, BatchState::Committed);
             Ok(())

@@ -1,8 +1,10 @@
 //! A verdict names what was recorded, and blames the service only if nothing else can explain the failure.
 
 use chronik_report::Conclusion;
+use chronik_supervisor::{Fault, ProcessFault};
 
 use super::client::Failure;
+use super::cluster::GROUP_COORDINATOR;
 use super::mistake::Mistake;
 use super::service::Output;
 use super::{AT_LEAST_ONCE, BALANCE, SINK, Subject, results, run_test};
@@ -201,4 +203,16 @@ async fn the_shutdown_of_a_service_that_ignores_sigterm_is_not_tested() {
     let subject = AT_LEAST_ONCE.with(Mistake::IgnoresSigterm);
     let report = subject.test(&["sigterm"]).await;
     assert_eq!(results(&report), ["pass", "untested"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_never_commits_to_the_new_coordinator_does_not_pass_after_three_tries() {
+    let subject = AT_LEAST_ONCE.with(Mistake::CommitsOnlyWithNode(GROUP_COORDINATOR));
+    let report = subject.test(&["coordinator-kill"]).await;
+    assert_eq!(results(&report), ["pass", "unknown"]);
+    let faults = &report.recording.traffic.faults;
+    let kills = faults
+        .iter()
+        .filter(|period| period.fault == Fault::Process(GROUP_COORDINATOR, ProcessFault::Kill));
+    assert_eq!(kills.count(), 3);
 }

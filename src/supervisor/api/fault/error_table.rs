@@ -215,6 +215,17 @@ impl KafkaError {
         TABLE.iter().copied().filter(move |row| row.api == api)
     }
 
+    /// The first row for a request in a situation.
+    ///
+    /// # Panics
+    ///
+    /// If the table has no such row.
+    pub fn first_in(api: FaultApi, situation: Situation) -> Self {
+        Self::all_of(api)
+            .find(|row| row.situation == situation)
+            .expect("the caller names a row of the table")
+    }
+
     /// Whether clients repeat the request by themselves, so that their callers see no error.
     pub fn is_retriable(self) -> bool {
         !matches!(
@@ -223,14 +234,14 @@ impl KafkaError {
         )
     }
 
-    /// Whether the tests give this error only for an output topic. For an input topic, it would make many consumers wait
-    /// for `metadata.max.age.ms`. That would be unfair, because with KRaft a broker serves only once it has all metadata.
+    /// Whether the tests inject this error only for output topics. A consumer that got it would wait for
+    /// `metadata.max.age.ms`, and with KRaft a real broker does not send it after a restart.
     pub fn is_only_for_producers(self) -> bool {
         self.api == Metadata && self.situation == StaleMetadata
     }
 
     /// The errors that can follow this one while a broker restarts. Each list is one possible sequence.
-    pub fn sequels(self) -> Vec<Vec<Self>> {
+    pub fn follow_up_sequences(self) -> Vec<Vec<Self>> {
         let is_not_leader = self.injected.code == NotLeaderOrFollower.code();
         if is_not_leader && [Produce, Fetch].contains(&self.api) && !self.injected.is_executed {
             let applies = |next: &Self| self.api == Produce || !next.is_only_for_producers();
@@ -252,6 +263,12 @@ impl KafkaError {
     }
 }
 
+/// Kafka puts all errors of a fetch session at the top of the response (KIP-227).
+const OTHER_SESSION_ERRORS: [ResponseError; 2] = [
+    ResponseError::InvalidFetchSessionEpoch,
+    ResponseError::FetchSessionTopicIdError,
+];
+
 impl InjectedError {
     /// Accepts any error code. If the table lacks the code, the request is not executed, and the code goes where the
     /// request's most common error does. For Metadata, it goes into the topic.
@@ -261,6 +278,13 @@ impl InjectedError {
         let place = match (listed, api) {
             (Some(row), _) => row.injected.place,
             (None, Metadata) => Topic,
+            (None, Fetch)
+                if OTHER_SESSION_ERRORS
+                    .iter()
+                    .any(|error| error.code() == code) =>
+            {
+                Response
+            }
             (None, _) => usual.map_or(Response, |row| row.injected.place),
         };
         Self {
@@ -279,7 +303,8 @@ impl fmt::Display for KafkaError {
         match first {
             Some(first) if first == *self => Ok(()),
             _ if self.injected.is_executed => f.write_str("/executed"),
-            _ => f.write_str("/transaction"),
+            _ if self.only == Some(TransactionalId) => f.write_str("/transaction"),
+            _ => Ok(()),
         }
     }
 }
@@ -331,7 +356,7 @@ mod tests {
 
     fn markdown() -> String {
         let mut lines = vec![String::from(
-            "| request | error | stands in | executed | Kafka returns it when |\n|---|---|---|---|---|",
+            "| request | error | location | executed | Kafka returns it when |\n|---|---|---|---|---|",
         )];
         for row in TABLE {
             let place = format!("{:?}", row.injected.place).to_lowercase();

@@ -3,8 +3,9 @@
 use std::fmt;
 
 use chronik_protocol::records::{BatchHeader, Batches};
+use kafka_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
-use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, ProduceRequest, RequestKind};
+use kafka_protocol::messages::{ListOffsetsRequest, RequestKind};
 use serde::{Deserialize, Serialize};
 
 /// The first version of Fetch with topic ids (KIP-516).
@@ -131,37 +132,67 @@ impl fmt::Display for FaultApi {
 }
 
 impl RequestFeature {
+    const ALL: [Self; 12] = [
+        Self::AcksAll,
+        Self::SeveralRecords,
+        Self::TransactionalId,
+        Self::GroupKey,
+        Self::MemberId,
+        Self::FetchSession,
+        Self::LeaderEpoch,
+        Self::TopicNames,
+        Self::TopicIds,
+        Self::LatestOffset,
+        Self::RequireStable,
+        Self::Commit,
+    ];
+
     /// The features of a request with this API version.
     pub(crate) fn all_of(request: &RequestKind, version: i16) -> Vec<Self> {
-        let candidates = match request {
-            RequestKind::Produce(produce) => of_produce(produce),
-            RequestKind::Fetch(fetch) => of_fetch(fetch, version),
-            RequestKind::ListOffsets(list) => of_list_offsets(list, version),
-            RequestKind::FindCoordinator(find) => vec![
-                (Self::GroupKey, find.key_type == 0),
-                (Self::TransactionalId, find.key_type == 1),
-            ],
-            RequestKind::JoinGroup(join) => vec![(Self::MemberId, !join.member_id.is_empty())],
-            RequestKind::OffsetFetch(fetch) => vec![(Self::RequireStable, fetch.require_stable)],
-            RequestKind::OffsetCommit(commit) => {
-                vec![(Self::MemberId, !commit.member_id.is_empty())]
-            }
-            RequestKind::TxnOffsetCommit(commit) => {
-                vec![(Self::MemberId, !commit.member_id.is_empty())]
-            }
-            RequestKind::InitProducerId(init) => {
-                vec![(Self::TransactionalId, init.transactional_id.is_some())]
-            }
-            RequestKind::EndTxn(end) => vec![(
-                Self::Commit,
-                end.committed && version >= END_TXN_WITH_FENCED,
-            )],
-            _ => Vec::new(),
-        };
-        candidates
+        Self::ALL
             .into_iter()
-            .filter_map(|(feature, is_present)| is_present.then_some(feature))
+            .filter(|feature| feature.is_in(request, version))
             .collect()
+    }
+
+    fn is_in(self, request: &RequestKind, version: i16) -> bool {
+        use RequestKind::{
+            EndTxn, Fetch, FindCoordinator, InitProducerId, JoinGroup, ListOffsets, OffsetCommit,
+            OffsetFetch, Produce, TxnOffsetCommit,
+        };
+        match (self, request) {
+            (Self::AcksAll, Produce(produce)) => produce.acks == -1,
+            (Self::SeveralRecords, Produce(produce)) => produce
+                .topic_data
+                .iter()
+                .flat_map(|topic| &topic.partition_data)
+                .any(has_several_records),
+            (Self::TransactionalId, Produce(produce)) => produce.transactional_id.is_some(),
+            (Self::TransactionalId, InitProducerId(init)) => init.transactional_id.is_some(),
+            (Self::TransactionalId, FindCoordinator(find)) => find.key_type == 1,
+            (Self::GroupKey, FindCoordinator(find)) => find.key_type == 0,
+            (Self::MemberId, JoinGroup(join)) => !join.member_id.is_empty(),
+            (Self::MemberId, OffsetCommit(commit)) => !commit.member_id.is_empty(),
+            (Self::MemberId, TxnOffsetCommit(commit)) => !commit.member_id.is_empty(),
+            (Self::FetchSession, Fetch(fetch)) => fetch.session_epoch > 0,
+            (Self::LeaderEpoch, Fetch(fetch)) => fetch
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .any(|partition| partition.current_leader_epoch >= 0),
+            (Self::LeaderEpoch, ListOffsets(list)) => {
+                listed_partitions(list).any(|partition| partition.current_leader_epoch >= 0)
+            }
+            (Self::TopicNames, Fetch(_)) => version < FETCH_WITH_TOPIC_IDS,
+            (Self::TopicIds, Fetch(_)) => version >= FETCH_WITH_TOPIC_IDS,
+            (Self::LatestOffset, ListOffsets(list)) => {
+                version >= LIST_OFFSETS_WITH_NOT_AVAILABLE
+                    && listed_partitions(list).all(|partition| partition.timestamp != EARLIEST)
+            }
+            (Self::RequireStable, OffsetFetch(fetch)) => fetch.require_stable,
+            (Self::Commit, EndTxn(end)) => end.committed && version >= END_TXN_WITH_FENCED,
+            _ => false,
+        }
     }
 }
 
@@ -171,47 +202,6 @@ pub(crate) fn has_several_records(data: &PartitionProduceData) -> bool {
         .any(|batch| BatchHeader::parse(&batch).is_ok_and(|header| header.count > 1))
 }
 
-fn of_produce(produce: &ProduceRequest) -> Vec<(RequestFeature, bool)> {
-    let mut partitions = produce
-        .topic_data
-        .iter()
-        .flat_map(|topic| &topic.partition_data);
-    vec![
-        (RequestFeature::AcksAll, produce.acks == -1),
-        (
-            RequestFeature::SeveralRecords,
-            partitions.any(has_several_records),
-        ),
-        (
-            RequestFeature::TransactionalId,
-            produce.transactional_id.is_some(),
-        ),
-    ]
-}
-
-fn of_fetch(fetch: &FetchRequest, version: i16) -> Vec<(RequestFeature, bool)> {
-    let has_epoch = fetch
-        .topics
-        .iter()
-        .flat_map(|topic| &topic.partitions)
-        .any(|partition| partition.current_leader_epoch >= 0);
-    vec![
-        (RequestFeature::FetchSession, fetch.session_epoch > 0),
-        (RequestFeature::LeaderEpoch, has_epoch),
-        (RequestFeature::TopicNames, version < FETCH_WITH_TOPIC_IDS),
-        (RequestFeature::TopicIds, version >= FETCH_WITH_TOPIC_IDS),
-    ]
-}
-
-fn of_list_offsets(list: &ListOffsetsRequest, version: i16) -> Vec<(RequestFeature, bool)> {
-    let partitions = || list.topics.iter().flat_map(|topic| &topic.partitions);
-    let has_epoch = partitions().any(|partition| partition.current_leader_epoch >= 0);
-    let needs_watermark = partitions().all(|partition| partition.timestamp != EARLIEST);
-    vec![
-        (RequestFeature::LeaderEpoch, has_epoch),
-        (
-            RequestFeature::LatestOffset,
-            needs_watermark && version >= LIST_OFFSETS_WITH_NOT_AVAILABLE,
-        ),
-    ]
+fn listed_partitions(list: &ListOffsetsRequest) -> impl Iterator<Item = &ListOffsetsPartition> {
+    list.topics.iter().flat_map(|topic| &topic.partitions)
 }

@@ -45,6 +45,11 @@ async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<()
         RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
             (&heartbeat.group_id, &heartbeat.member_id)
         }
+        RequestKind::LeaveGroup(leave) => {
+            // From version 3 on, the request has a list of members.
+            let listed = leave.members.first().map(|member| &member.member_id);
+            (&leave.group_id, listed.unwrap_or(&leave.member_id))
+        }
         RequestKind::OffsetCommit(commit) => (&commit.group_id, &commit.member_id),
         RequestKind::TxnOffsetCommit(commit) => (&commit.group_id, &commit.member_id),
         _ => return Ok(()),

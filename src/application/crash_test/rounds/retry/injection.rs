@@ -1,4 +1,4 @@
-//! Injects a sequence of errors, and knows whether the first one has hit.
+//! Injects a sequence of errors, and knows which of them have hit.
 
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId, RequestFilter};
 
@@ -8,15 +8,15 @@ use crate::fault::ErrorSequence;
 
 pub(super) struct Injection<'a> {
     pub errors: &'a ErrorSequence,
-    /// The fault of the first error, once it is injected.
-    first_fault: Option<FaultId>,
+    /// One for each error, once they are injected.
+    faults: Vec<FaultId>,
 }
 
 impl<'a> Injection<'a> {
     pub(super) fn new(errors: &'a ErrorSequence) -> Self {
         Self {
             errors,
-            first_fault: None,
+            faults: Vec::new(),
         }
     }
 
@@ -27,24 +27,29 @@ impl<'a> Injection<'a> {
     /// Gives each error to one request, for `topic` if the request has topics. An error waits until the one before it has
     /// hit. For example, a client that starts looks for its coordinator before it can get NOT_COORDINATOR.
     pub(super) async fn inject(&mut self, harness: &Harness<'_>, topic: Option<&str>) -> Outcome {
-        let mut previous = None;
         for error in self.errors.all() {
             let filter = RequestFilter {
-                after: previous,
+                after: self.faults.last().copied(),
                 ..error.filter(topic, Some(1))
             };
             let fault = harness
                 .hold(ClientEffect::Fail(filter, error.injected))
                 .await?;
-            self.first_fault.get_or_insert(fault);
-            previous = Some(fault);
+            self.faults.push(fault);
         }
         Ok(())
     }
 
-    /// The later errors need not hit, because a client may recover without their requests.
+    /// Whether the first error has hit. That is enough, because a client may recover without the later requests.
     pub(super) fn has_hit(&self, harness: &Harness<'_>) -> bool {
-        self.first_fault
-            .is_some_and(|fault| harness.activity().used_faults.contains(&fault))
+        is_used(self.faults.first(), harness)
     }
+
+    pub(super) fn have_all_hit(&self, harness: &Harness<'_>) -> bool {
+        is_used(self.faults.last(), harness)
+    }
+}
+
+fn is_used(fault: Option<&FaultId>, harness: &Harness<'_>) -> bool {
+    fault.is_some_and(|fault| harness.activity().used_faults.contains(fault))
 }

@@ -6,13 +6,13 @@
 mod injection;
 mod provocation;
 
-use chronik_supervisor::{FaultApi, KafkaError};
+use chronik_supervisor::{FaultApi, KafkaError, Situation};
 
 use self::injection::Injection;
 use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
 use super::shared::ATTEMPTS;
-use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::ErrorSequence;
@@ -26,7 +26,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
     let step = round.expect_step();
     let chosen = harness.plan().rounds.chosen_errors(round);
     let outcome = prepare(harness, step).await;
-    harness.go_on_after_defects(outcome).await?;
+    harness.recover_from_defects(outcome).await?;
     if chosen.is_empty() && !harness.has_step(step) {
         let why = format!("the service sends no {step} requests");
         return Err(RoundEnd::Status(RoundStatus::NotApplicable(why)));
@@ -36,12 +36,13 @@ pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
         let errors = single.errors().expect("the round is for one error");
         if chosen.contains(&single) || (chosen.is_empty() && applies(harness, errors.first())) {
             let outcome = test_errors(harness, single, &errors).await;
-            worst = worst.or_worse(status_so_far(harness.go_on_after_defects(outcome).await)?);
+            worst = worst.or_worse(harness.recover_from_defects(outcome).await?);
         }
     }
     if step == FaultApi::Produce && chosen.is_empty() {
-        harness.notes_mut().last_fault = None;
-        worst = worst.or_worse(status_so_far(test_order(harness).await)?);
+        harness.note_hit_error(None);
+        let outcome = test_order(harness).await;
+        worst = worst.or_worse(harness.recover_from_defects(outcome).await?);
     }
     end_with(worst)
 }
@@ -72,24 +73,24 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSeq
     let step = errors.first().api;
     let mut has_hit = false;
     for provocation in Provocation::all_for(step, harness) {
-        if has_hit && !provocation.is_another_situation() {
+        if has_hit && !provocation.runs_even_after_a_hit() {
             break;
         }
         let mut injection = Injection::new(errors);
         let outcome = provocation.inject_and_check(harness, &mut injection).await;
         if injection.has_hit(harness) {
             has_hit = true;
-            harness.notes_mut().last_fault = Some(single);
+            harness.note_hit_error(Some(single));
         }
-        outcome?;
         harness.release_all().await?;
+        outcome?;
     }
     if has_hit {
         return Ok(());
     }
     let why =
         format!("the test could not make the service send a {step} request that can get {errors}");
-    Err(if !Provocation::is_certain_for(errors.first()) {
+    Err(if !Provocation::can_always_provoke(errors.first()) {
         RoundEnd::not_tested(why)
     } else if Provocation::all_for(step, harness) == [Provocation::Load] {
         RoundEnd::missed(format!(
@@ -102,10 +103,10 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSeq
 
 /// Tries to make a later request overtake a retry, for each rule with `in order`.
 async fn test_order(harness: &mut Harness<'_>) -> Outcome {
-    let errors = KafkaError::all_of(FaultApi::Produce)
-        .find(|error| error.only.is_none())
-        .map(ErrorSequence::from)
-        .expect("some error needs no feature");
+    let errors = ErrorSequence::from(KafkaError::first_in(
+        FaultApi::Produce,
+        Situation::LeaderChange,
+    ));
     for topic in harness.checker().ordered_outputs() {
         for _ in 0..ATTEMPTS_FOR_ORDER {
             // Begin under load. After a pause, a service with a timer flushes its first record alone, and waits for the ack.

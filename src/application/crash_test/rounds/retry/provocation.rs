@@ -7,11 +7,11 @@ use chronik_supervisor::{
 };
 
 use super::injection::Injection;
-use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::rounds::no_offsets::expire_inputs;
+use crate::crash_test::rounds::shared::heartbeat_interval;
 use crate::crash_test::rounds::shared::requests::{hit_request, used_leaders, wait_for_step};
 use crate::crash_test::wait_limits::MOMENT;
 
@@ -54,7 +54,7 @@ impl Provocation {
 
     /// Whether a provocation always causes a request that can get this error, in a service that has sent one before. The
     /// other requests may come from a timer, or from a state that the test cannot bring about.
-    pub(super) fn is_certain_for(error: KafkaError) -> bool {
+    pub(super) fn can_always_provoke(error: KafkaError) -> bool {
         let is_rare = [
             FaultApi::ListOffsets,
             FaultApi::OffsetForLeaderEpoch,
@@ -64,8 +64,8 @@ impl Provocation {
         !is_rare && !needs_batch(error)
     }
 
-    /// Whether this provocation runs even after an earlier one has hit, because clients handle the error differently here.
-    pub(super) fn is_another_situation(self) -> bool {
+    /// Clients handle an error of Metadata differently when they reconnect than when they start.
+    pub(super) fn runs_even_after_a_hit(self) -> bool {
         self == Self::Reconnect
     }
 
@@ -118,7 +118,7 @@ impl Provocation {
             // The producer may start only for the first dead letter.
             let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
             wait_for_step(harness, FaultApi::Produce, Load::Steady, has_hit).await?;
-            harness.relays().iter().for_each(DependencyRelay::heal);
+            harness.heal_dependencies();
             harness.catch_up().await?;
         }
         Ok(())
@@ -142,11 +142,18 @@ async fn under_load(harness: &mut Harness<'_>, injection: &mut Injection<'_>) ->
         let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
         wait_for_step(harness, step, Load::Steady, has_hit).await?;
     }
+    if injection.has_hit(harness) && !injection.have_all_hit(harness) {
+        // The last error of a sequence may be meant for the next commit or heartbeat.
+        let interval = harness.profile().commit_interval;
+        let within = interval.max(heartbeat_interval(harness)) + LOOKUP_TIMEOUT;
+        let have_all_hit = |harness: &Harness<'_>| injection.have_all_hit(harness);
+        harness.wait(Load::Steady, within, have_all_hit).await?;
+    }
     if [FaultApi::Heartbeat, FaultApi::ConsumerGroupHeartbeat].contains(&step) {
         // The service may have unfinished records, and react only at its next poll.
         harness.pass_time(Load::Steady, MOMENT).await?;
     }
-    harness.relays().iter().for_each(DependencyRelay::heal);
+    harness.heal_dependencies();
     Ok(())
 }
 
@@ -172,9 +179,7 @@ pub(super) async fn fail_first_of_queue(
 }
 
 async fn at_rebalance(harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
-    let rebalance = KafkaError::all_of(FaultApi::Heartbeat)
-        .find(|error| error.situation == Situation::Rebalance)
-        .expect("the table has such an error for Heartbeat");
+    let rebalance = KafkaError::first_in(FaultApi::Heartbeat, Situation::Rebalance);
     injection.inject(harness, None).await?;
     harness.hold(rebalance.effect(None, Some(1))).await?;
     let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);

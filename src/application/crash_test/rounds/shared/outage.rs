@@ -10,11 +10,9 @@ use tokio::time::Instant;
 use super::messages::batch_timeout;
 use crate::crash_test::error::Outcome;
 use crate::crash_test::harness::{Harness, Load};
+use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MIN_ATTEMPTS};
 use crate::round::SurvivedOutage;
 
-const MIN_ATTEMPTS: u32 = 11;
-/// For a service with a long back-off, an outage lasts up to this many times its minimum.
-const MAX_EXTENSION: u32 = 4;
 /// The failures within this time count as one attempt, because an attempt may have several requests.
 const ATTEMPT_WINDOW: Duration = Duration::from_millis(500);
 /// A service has stopped retrying if it is silent for this long, and for longer than its back-off can have grown.
@@ -40,15 +38,24 @@ impl Attempts {
         }
     }
 
-    /// The time until which the service may still make its next attempt.
-    fn next_at_latest(&self) -> Duration {
-        self.last + MIN_SILENCE.max(BACKOFF_GROWTH * self.longest_pause)
+    /// Whether the service may still make another attempt. After a single attempt, its back-off is unknown.
+    fn may_continue(&self, now: Duration, outputs: Outputs) -> bool {
+        let is_backoff_unknown = self.count == 1 && outputs == Outputs::Missing;
+        is_backoff_unknown || now < self.last + MIN_SILENCE.max(BACKOFF_GROWTH * self.longest_pause)
     }
 
-    fn are_enough(&self, now: Duration, minimum: Duration) -> bool {
-        let may_retry = now < self.next_at_latest() && now < MAX_EXTENSION * minimum;
+    fn are_enough(&self, now: Duration, minimum: Duration, outputs: Outputs) -> bool {
+        let may_retry = self.may_continue(now, outputs) && now < MAX_OUTAGE_FACTOR * minimum;
         now >= minimum && (self.count >= MIN_ATTEMPTS || !may_retry)
     }
+}
+
+/// Whether the inputs have their outputs in spite of the fault. If they do, the service has written dead letters, or has
+/// gone on without the failing write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outputs {
+    Missing,
+    Complete,
 }
 
 /// Waits while a fault fails the writes of the service. `failures` counts the failed requests, and `before` is that count
@@ -69,8 +76,16 @@ pub(crate) async fn wait_for_reaction(
     let began = Instant::now();
     let mut attempts = Attempts::default();
     let mut seen = before;
-    while !attempts.are_enough(began.elapsed(), harness.plan().outage) {
-        if harness.instances().exits > exits || has_written_dead_letters(harness).await? {
+    let mut outputs = Outputs::Missing;
+    while !attempts.are_enough(began.elapsed(), harness.plan().outage, outputs) {
+        let allows_dead_letters = allows_dead_letters(harness);
+        // A check reads the stores, so it is made only if its result matters.
+        if (allows_dead_letters || attempts.count == 1) && harness.has_all_outputs().await? {
+            outputs = Outputs::Complete;
+        }
+        if harness.instances().exits > exits
+            || (allows_dead_letters && outputs == Outputs::Complete)
+        {
             return Ok(Duration::ZERO);
         }
         if failures(harness) > seen {
@@ -80,7 +95,7 @@ pub(crate) async fn wait_for_reaction(
         harness.pass_time(Load::Idle, ATTEMPT_WINDOW / 2).await?;
     }
     if attempts.count > 0 {
-        harness.notes_mut().outage = Some(SurvivedOutage {
+        harness.note_outage(SurvivedOutage {
             time: began.elapsed(),
             attempts: attempts.count,
         });
@@ -98,15 +113,9 @@ pub(crate) async fn wait_out_backoff(harness: &mut Harness<'_>, backoff: Duratio
     Ok(())
 }
 
-/// Whether the inputs have their outputs in spite of the fault, and a rule has a place for dead letters.
-async fn has_written_dead_letters(harness: &mut Harness<'_>) -> Outcome<bool> {
-    let allows_them = harness
-        .plan()
-        .options
-        .rules
-        .iter()
-        .any(|rule| rule.outputs.len() > 1);
-    Ok(allows_them && harness.has_all_outputs().await?)
+fn allows_dead_letters(harness: &Harness<'_>) -> bool {
+    let rules = &harness.plan().options.rules;
+    rules.iter().any(|rule| rule.outputs.len() > 1)
 }
 
 #[cfg(test)]
@@ -114,7 +123,7 @@ mod tests {
     use super::*;
 
     /// The seconds for which a service gets the fault if it makes its attempts at these seconds.
-    fn outage_for(times: impl Iterator<Item = u64>) -> u64 {
+    fn outage_for(times: impl Iterator<Item = u64>, outputs: Outputs) -> u64 {
         let times: Vec<_> = times.collect();
         let mut attempts = Attempts::default();
         let end = (0..600).find(|second| {
@@ -122,21 +131,30 @@ mod tests {
             if times.contains(second) {
                 attempts.note_failure(now);
             }
-            attempts.are_enough(now, Duration::from_secs(15))
+            attempts.are_enough(now, Duration::from_secs(15), outputs)
         });
         end.unwrap()
     }
 
     #[test]
     fn an_outage_outlasts_ten_attempts_unless_that_takes_four_times_its_minimum() {
-        assert_eq!(outage_for(0..100), 15);
-        assert_eq!(outage_for((0..100).step_by(3)), 30);
-        assert_eq!(outage_for((0..8).map(|doubling| (1 << doubling) - 1)), 60);
+        assert_eq!(outage_for(0..100, Outputs::Missing), 15);
+        assert_eq!(outage_for((0..100).step_by(3), Outputs::Missing), 30);
+        assert_eq!(
+            outage_for((0..8).map(|doubling| (1 << doubling) - 1), Outputs::Missing),
+            60
+        );
     }
 
     #[test]
     fn an_outage_is_not_extended_for_a_service_that_has_stopped_retrying() {
-        assert_eq!(outage_for(0..3), 15);
-        assert_eq!(outage_for(0..0), 15);
+        assert_eq!(outage_for(0..3, Outputs::Missing), 15);
+        assert_eq!(outage_for(0..0, Outputs::Missing), 15);
+    }
+
+    #[test]
+    fn an_outage_waits_for_the_second_attempt_unless_the_service_has_gone_on_without_the_write() {
+        assert_eq!(outage_for((0..100).step_by(20), Outputs::Missing), 60);
+        assert_eq!(outage_for(0..1, Outputs::Complete), 15);
     }
 }

@@ -5,17 +5,16 @@ use chronik_model::NodeId;
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId};
 
 use super::triggers::provoke;
-use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
-use crate::crash_test::wait_limits::MOMENT;
+use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
 
 /// No relay can hold the writes of a service without an output topic. These records keep a fast one busy until a signal
 /// arrives.
 const SINK_BACKLOG: u64 = 72;
 /// A step that was first seen under a fault comes again within this many times `--outage`.
-const OUTAGES_PER_TRIGGER: u32 = 5;
+const OUTAGES_PER_TRIGGER: u32 = MAX_OUTAGE_FACTOR + 1;
 
 pub(crate) fn missed(step: FaultApi) -> RoundEnd {
     RoundEnd::missed(format!(
@@ -88,7 +87,7 @@ pub(crate) async fn wait_for_step(
         }
         // The step is only rare, and happened to come first during a fault.
         harness.profile_mut().triggers.remove(&step);
-        harness.relays().iter().for_each(DependencyRelay::heal);
+        harness.heal_dependencies();
     }
     harness
         .wait_for(&format!("a {step} request"), load, is_hit)

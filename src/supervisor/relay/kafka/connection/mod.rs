@@ -99,6 +99,15 @@ struct QueuedRequest<'a> {
     unsupported: Option<String>,
 }
 
+impl<'a> QueuedRequest<'a> {
+    fn new(pending: Option<PendingRequest<'a>>, frame: &Bytes) -> Self {
+        Self {
+            pending,
+            unsupported: name_if_unsupported(frame),
+        }
+    }
+}
+
 /// Forwards Kafka requests and responses between `client` and the broker of `route`, until the connection ends. On an
 /// error, resets the client's connection.
 pub(super) async fn relay(mut client: TcpStream, route: ClientRoute) {
@@ -302,11 +311,7 @@ impl ClientConnection {
                 continue;
             }
             if needs_response {
-                let unsupported = name_if_unsupported(&bytes);
-                let queued = QueuedRequest {
-                    pending,
-                    unsupported,
-                };
+                let queued = QueuedRequest::new(pending, &bytes);
                 queue.send(queued).await.map_err(|_| reset())?;
             }
             node.write_all(&bytes).await?;

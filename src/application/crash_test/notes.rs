@@ -1,0 +1,79 @@
+//! What the rounds have found in addition to their statuses.
+
+use std::time::Duration;
+
+use super::Round;
+use crate::known_defects::FoundDefect;
+use crate::round::{RoundResult, RoundStatus, SurvivedOutage};
+
+/// The notes of the present round.
+#[derive(Default)]
+pub(super) struct RoundNotes {
+    /// In a sweep: the round for the error that has hit last.
+    pub last_hit_error: Option<Round>,
+    /// See [`RoundResult::outage`].
+    pub outage: Option<SurvivedOutage>,
+    worst_defect: Option<RoundDefect>,
+}
+
+/// A known defect of a library, after which the round has gone on.
+struct RoundDefect {
+    status: RoundStatus,
+    /// In a sweep: the round for the error that has shown the defect.
+    error: Option<Round>,
+}
+
+/// The notes of all rounds.
+#[derive(Default)]
+pub(super) struct TestNotes {
+    pub defects: Vec<FoundDefect>,
+    /// See [`CrashTestResult::second_instance`](crate::round::CrashTestResult::second_instance).
+    pub second_instance: Option<String>,
+}
+
+impl RoundNotes {
+    /// Keeps the first defect that is an error, or else the first warning.
+    pub(super) fn note_defect(&mut self, defect: &FoundDefect) {
+        let status = defect.status();
+        let is_worse = |known: &RoundDefect| status.conclusion() > known.status.conclusion();
+        if self.worst_defect.as_ref().is_none_or(is_worse) {
+            self.worst_defect = Some(RoundDefect {
+                status,
+                error: self.last_hit_error,
+            });
+        }
+    }
+
+    /// Combines the status that a round has returned with the defects that it has met.
+    pub(super) fn into_result(
+        self,
+        round: Round,
+        status: RoundStatus,
+        took: Duration,
+    ) -> RoundResult {
+        let mut result = RoundResult {
+            round,
+            fault: self.last_hit_error.filter(|_| status.ends_the_test()),
+            status,
+            took,
+            outage: self.outage,
+        };
+        if let Some(defect) = self.worst_defect {
+            result.status = result.status.or_worse(defect.status.clone());
+            if result.status == defect.status {
+                result.fault = defect.error;
+            }
+        }
+        result
+    }
+}
+
+impl TestNotes {
+    /// Keeps each defect once.
+    pub(super) fn note_defect(&mut self, defect: &FoundDefect) {
+        let is_known = |known: &FoundDefect| known.message == defect.message;
+        if !self.defects.iter().any(is_known) {
+            self.defects.push(defect.clone());
+        }
+    }
+}

@@ -34,6 +34,9 @@ pub(super) fn of_faults(traffic: &Traffic) -> impl Iterator<Item = Range<Duratio
             (Fault::Application(ServiceFault::Dependency(..)), _) => {
                 dependency_up_at(&traffic.faults[index + 1..]).unwrap_or(period.began)
             }
+            (Fault::Process(_, ProcessFault::Kill | ProcessFault::Stop), Some(ended)) => {
+                first_write_without_node(traffic, period).map_or(ended, |at| at.min(ended))
+            }
             (_, Some(ended)) => ended,
             // The node is still down. This check has just read the topics, so the other nodes have taken over.
             (Fault::Process(_, ProcessFault::Kill | ProcessFault::Stop), None) => {
@@ -53,6 +56,18 @@ fn dependency_up_at(later: &[FaultPeriod]) -> Option<Duration> {
     });
     next.filter(|(fault, _)| *fault == DependencyFault::Up)
         .map(|(_, at)| at)
+}
+
+/// The first ack of a replicated write after the failover. It proves that the other nodes had a majority.
+fn first_write_without_node(traffic: &Traffic, loss: &FaultPeriod) -> Option<Duration> {
+    let failed_over = failover_end(traffic, loss);
+    let earlier = traffic
+        .batches
+        .partition_point(|batch| batch.ended < failed_over);
+    traffic.batches[earlier..]
+        .iter()
+        .find(|batch| batch.acks == -1 && batch.acked_offset().is_some())
+        .map(|batch| batch.ended)
 }
 
 /// The time by which the cluster served its clients again after the loss of a node.

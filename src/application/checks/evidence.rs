@@ -27,12 +27,12 @@ pub(crate) fn check(recording: &Recording) -> Vec<RunProblem<'_>> {
         .iter()
         .all(|batch| traffic.is_manual(batch.client) || traffic.may_have_been_denied(batch))
         && traffic.fetches.iter().all(|fetch| fetch.records == 0);
+    let was_reset = options.covers_whole_command && traffic.has_discarded_records;
     let problems = [
         (unread > 0).then_some(RunProblem::UnreadConnections(unread)),
         traffic.full_at.map(RunProblem::RecordingFull),
-        is_silent.then_some(RunProblem::NoTraffic),
-        (options.covers_whole_command && traffic.has_discarded_records)
-            .then_some(RunProblem::ResetByCommand),
+        was_reset.then_some(RunProblem::ResetByCommand),
+        (is_silent && !was_reset).then_some(RunProblem::NoTraffic),
         options
             .failed_with
             .map(|code| RunProblem::CommandFailed { code }),

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use chronik_supervisor::traffic::{BatchResult, Partition, ProducerEpoch, SentBatch, Traffic};
-use chronik_supervisor::{FaultApi, KafkaError};
+use chronik_supervisor::traffic::{
+    BatchResult, FaultPeriod, Partition, ProducerEpoch, SentBatch, Traffic,
+};
+use chronik_supervisor::{DiskFault, Fault, FaultApi, KafkaError};
 
 use super::non_empty;
 use super::problem::{BatchPart, ClientProblem};
@@ -136,7 +138,31 @@ pub(super) fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<Client
             && batch.first_digest.is_none()
             && traffic.deleted_topics.contains(&*batch.partition.topic)
     });
-    non_empty(deleted.copied().map(BatchPart::whole)).map(ClientProblem::TopicDeleted)
+    let parts = non_empty(deleted.copied().map(BatchPart::whole))?;
+    let is_at_risk = |part: &BatchPart<'_>| {
+        traffic
+            .faults
+            .iter()
+            .any(|period| may_lose(period, part.batch))
+    };
+    Some(if parts.iter().any(is_at_risk) {
+        ClientProblem::TopicDeletedAfterFault(parts)
+    } else {
+        ClientProblem::TopicDeleted(parts)
+    })
+}
+
+/// Whether this fault can make a correct cluster lose an acked batch.
+fn may_lose(period: &FaultPeriod, batch: &SentBatch) -> bool {
+    let can_lose = match period.fault {
+        Fault::Disk(
+            _,
+            DiskFault::Loss | DiskFault::Damage { .. } | DiskFault::PowerLoss { .. },
+        ) => true,
+        Fault::Process(..) | Fault::Link(_) => batch.acks == 1,
+        Fault::Disk(..) | Fault::Client(_) | Fault::Application(_) => false,
+    };
+    can_lose && period.ended.is_none_or(|ended| ended >= batch.sent)
 }
 
 fn lacks(log: &PartitionLog, batch: &SentBatch, offset: i64) -> bool {

@@ -50,6 +50,9 @@ impl ClientFindings<'_> {
             ClientProblem::TopicDeleted(parts) => {
                 self.deleted(FindingKind::DeletedTopic, "lost", &parts)
             }
+            ClientProblem::TopicDeletedAfterFault(parts) => {
+                self.deleted(FindingKind::Undecided, "lost after a fault", &parts)
+            }
             ClientProblem::TransactionsDeleted(parts) => {
                 self.deleted(FindingKind::Undecided, "in a torn transaction", &parts)
             }
@@ -136,7 +139,8 @@ impl ClientFindings<'_> {
     }
 
     fn deleted(&self, kind: FindingKind, risk: &str, parts: &[BatchPart<'_>]) -> Finding {
-        let what = format!("may be {risk}: a client deleted the topic before that was checked");
+        let what =
+            format!("may be {risk}: a client asked to delete the topic before that was checked");
         self.batches(kind, &what, parts)
             .detail("keep the topic until the verdict, for example with a new name for each test")
     }
@@ -301,7 +305,7 @@ pub(super) fn describe_run_problem(problem: RunProblem<'_>) -> Finding {
             FindingKind::Undecided,
             &format!("a request to delete {topic} got no result, and a topic of that name still exists"),
         )
-        .detail("its records from before that request could not be checked; delete topics only while the cluster has a majority"),
+        .detail("its records from before that request could not be checked; repeat the test, and keep the topic until the verdict"),
         RunProblem::ResetByCommand => finding(
             FindingKind::Undecided,
             "the command has called `chronik-dev reset`, which discards the records before they are checked",

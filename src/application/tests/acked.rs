@@ -2,6 +2,7 @@
 
 use chronik_protocol::records::BatchBuilder;
 use chronik_registry::client::Decoder;
+use chronik_supervisor::DiskFault;
 use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
 use kafka_protocol::ResponseError;
 
@@ -60,6 +61,26 @@ fn a_topic_that_is_gone_without_a_deletion_does_not_pass() {
         .acked("a")
         .with(|run| run.topics.logs.clear())
         .finds(&[Undecided]);
+}
+
+#[test]
+fn unchecked_records_of_a_deleted_topic_do_not_pass_after_a_fault_that_can_lose_them() {
+    let deleted = |acks| {
+        run()
+            .acked("a")
+            .last(|batch| batch.first_digest = None)
+            .last(|batch| batch.acks = acks)
+            .with(|run| run.traffic.deleted_topics = ["out".into()].into())
+    };
+    let conclusion = |run: Run| run.report().conclusion();
+    let disk_loss = Fault::Disk(NodeId(1), DiskFault::Loss);
+    assert_eq!(conclusion(deleted(1)), Conclusion::Pass);
+    assert_eq!(conclusion(deleted(1).fault(KILL)), Conclusion::Unknown);
+    assert_eq!(conclusion(deleted(-1).fault(KILL)), Conclusion::Pass);
+    assert_eq!(
+        conclusion(deleted(-1).fault(disk_loss)),
+        Conclusion::Unknown
+    );
 }
 
 #[test]

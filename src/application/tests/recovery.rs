@@ -115,6 +115,25 @@ fn a_consumer_must_go_on_without_a_node_once_the_cluster_has_recovered() {
 }
 
 #[test]
+fn a_node_that_is_back_does_not_excuse_a_stall_while_the_others_served() {
+    let node_returns = |run: &mut Run| run.traffic.faults[0].ended = Some(run.traffic.now);
+    let consumer = || {
+        run()
+            .stored("in", "ab")
+            .fetched(0, 2)
+            .committed(1)
+            .node_stays_down()
+            .after(10)
+    };
+    consumer()
+        .acked("c")
+        .alive_for(40)
+        .with(node_returns)
+        .finds(&[StuckGroup]);
+    consumer().alive_for(40).with(node_returns).finds(&[]);
+}
+
+#[test]
 fn another_group_that_reads_the_same_partition_does_not_hide_a_stuck_consumer() {
     let another_group_reads = |run: &mut Run| {
         run.traffic.clients.push(Client {

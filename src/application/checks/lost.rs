@@ -130,25 +130,38 @@ pub(super) fn check<'a>(
     ]
 }
 
-/// The acked batches of topics that could not be read before their deletion. No log shows whether they were lost before.
-pub(super) fn check_deleted_topics<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
+/// The acked batches that a client has deleted before they could be read. No log shows whether they were lost before.
+pub(super) fn check_deleted<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
     let traffic = producer.traffic;
-    let deleted = producer.batches.iter().filter(|batch| {
-        batch.acked_offset().is_some()
-            && batch.first_digest.is_none()
-            && traffic.deleted_topics.contains(&*batch.partition.topic)
-    });
-    let parts = non_empty(deleted.copied().map(BatchPart::whole))?;
-    let is_at_risk = |part: &BatchPart<'_>| {
-        traffic
+    let is_in_deleted_topic = |batch: &SentBatch| {
+        batch.first_digest.is_none() && traffic.deleted_topics.contains(&*batch.partition.topic)
+    };
+    let is_at_risk = |batch: &SentBatch| {
+        let mut faults = traffic
             .faults
             .iter()
-            .any(|period| may_lose(period, part.batch))
+            .filter(|period| may_lose(period, batch));
+        faults.any(|period| is_in_deleted_topic(batch) || is_emptied_after(traffic, batch, period))
     };
-    Some(if parts.iter().any(is_at_risk) {
-        ClientProblem::TopicDeletedAfterFault(parts)
-    } else {
-        ClientProblem::TopicDeleted(parts)
+    let acked = |is_selected: &dyn Fn(&SentBatch) -> bool| {
+        let batches = producer.batches.iter().copied();
+        non_empty(
+            batches
+                .filter(|batch| batch.acked_offset().is_some() && is_selected(batch))
+                .map(BatchPart::whole),
+        )
+    };
+    acked(&is_at_risk)
+        .map(ClientProblem::DeletedAfterFault)
+        .or_else(|| acked(&is_in_deleted_topic).map(ClientProblem::TopicDeleted))
+}
+
+/// Whether a DeleteRecords request has removed the batch after this fault had begun.
+fn is_emptied_after(traffic: &Traffic, batch: &SentBatch, fault: &FaultPeriod) -> bool {
+    traffic.deleted_records.iter().any(|deletion| {
+        deletion.partition == batch.partition
+            && deletion.at >= fault.began
+            && batch.acked_offset() < Some(deletion.log_start_offset)
     })
 }
 

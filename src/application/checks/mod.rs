@@ -68,7 +68,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
         let mut problems = Vec::new();
         if recording.traffic.is_manual(producer.client) {
             // The page sends each record once, and shows the result to its user. So only the cluster can be at fault.
-            problems.push(lost::check_deleted_topics(&producer));
+            problems.push(lost::check_deleted(&producer));
             problems.extend(lost::check(&producer, &acks));
         } else {
             problems.extend([
@@ -76,7 +76,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
                 fetches.consumed_again(producer.client),
                 resumption::check(&recording.traffic, producer.client),
                 stuck::check(recording, producer.client),
-                lost::check_deleted_topics(&producer),
+                lost::check_deleted(&producer),
             ]);
             problems.extend(fetches.skipped_offsets(producer.client));
             problems.extend(unacked::check(&producer, &stored, recording));

@@ -108,8 +108,8 @@ pub(crate) enum ClientProblem<'a> {
     /// Acked and not stored, because another batch had the same sequence number.
     ReusedSequence(Vec<BatchPart<'a>>),
     TopicDeleted(Vec<BatchPart<'a>>),
-    /// Like `TopicDeleted`, but a fault may have lost these records even on a correct cluster.
-    TopicDeletedAfterFault(Vec<BatchPart<'a>>),
+    /// A fault may have lost these records even on a correct cluster, and a client has then deleted or emptied their topic.
+    DeletedAfterFault(Vec<BatchPart<'a>>),
     /// A late request may have torn their transactions, and no log shows how those ended.
     TransactionsDeleted(Vec<BatchPart<'a>>),
     TopicGone(Vec<BatchPart<'a>>),

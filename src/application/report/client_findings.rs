@@ -50,7 +50,7 @@ impl ClientFindings<'_> {
             ClientProblem::TopicDeleted(parts) => {
                 self.deleted(FindingKind::DeletedTopic, "lost", &parts)
             }
-            ClientProblem::TopicDeletedAfterFault(parts) => {
+            ClientProblem::DeletedAfterFault(parts) => {
                 self.deleted(FindingKind::Undecided, "lost after a fault", &parts)
             }
             ClientProblem::TransactionsDeleted(parts) => {
@@ -139,8 +139,9 @@ impl ClientFindings<'_> {
     }
 
     fn deleted(&self, kind: FindingKind, risk: &str, parts: &[BatchPart<'_>]) -> Finding {
-        let what =
-            format!("may be {risk}: a client asked to delete the topic before that was checked");
+        let what = format!(
+            "may be {risk}: a client asked to delete or empty the topic before that was checked"
+        );
         self.batches(kind, &what, parts)
             .detail("keep the topic until the verdict, for example with a new name for each test")
     }

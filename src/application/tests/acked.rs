@@ -3,7 +3,7 @@
 use chronik_protocol::records::BatchBuilder;
 use chronik_registry::client::Decoder;
 use chronik_supervisor::DiskFault;
-use chronik_supervisor::traffic::{ProducerEpoch, TransactionEnd};
+use chronik_supervisor::traffic::{ProducerEpoch, RecordDeletion, TransactionEnd};
 use kafka_protocol::ResponseError;
 
 use super::*;
@@ -81,6 +81,22 @@ fn unchecked_records_of_a_deleted_topic_do_not_pass_after_a_fault_that_can_lose_
         conclusion(deleted(-1).fault(disk_loss)),
         Conclusion::Unknown
     );
+}
+
+#[test]
+fn emptying_a_topic_does_not_hide_what_a_lost_disk_may_have_lost() {
+    let empty = |run: &mut Run| {
+        run.log("out").removed_below = 1;
+        run.traffic.deleted_records.push(RecordDeletion {
+            partition: partition("out"),
+            log_start_offset: 1,
+            at: run.traffic.now,
+        });
+    };
+    let disk_loss = || Fault::Disk(NodeId(1), DiskFault::Loss);
+    let acked = || run().acked("a");
+    acked().fault(disk_loss()).with(empty).finds(&[Undecided]);
+    acked().with(empty).after(1).fault(disk_loss()).finds(&[]);
 }
 
 #[test]

@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use chronik_client::admin::Admin;
 use chronik_model::NodeId;
 
 use crate::produce;
@@ -99,6 +100,25 @@ async fn a_follower_behind_a_slow_link_stays_in_sync() {
     });
     Box::pin(load).await;
     orders.judge().await;
+}
+
+#[tokio::test]
+async fn an_isolated_node_closes_a_connection_that_keeps_asking_for_a_leader() {
+    let cluster = Cluster::up(Data::Ephemeral).await;
+    let _orders = Loaded::create(&cluster, "orders", 1).await;
+    let alone = cluster.leader("orders", 0).await;
+    let client = Admin::connect(&cluster.kafka(alone), SOON).await.unwrap();
+    let tool = Admin::connect(&cluster.kafka(alone), SOON).await.unwrap();
+    cluster.isolate(alone).await;
+    until("the connection is closed", async || {
+        tool.metadata(None).await.unwrap();
+        match client.metadata(Some(&["orders"])).await {
+            Ok(_) => Err("the node still answers".to_owned()),
+            Err(_) => Ok(()),
+        }
+    })
+    .await;
+    tool.metadata(None).await.unwrap();
 }
 
 #[tokio::test]

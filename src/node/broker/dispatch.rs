@@ -43,6 +43,8 @@ const DENIED_WITHOUT_ACKS: &str = "an append with acks=0 was denied";
 /// The reason for closing a connection. All clients then try another broker, whatever they have asked for.
 const UNCONFIRMED_ACLS_REASON: &str =
     "the ACLs of this node may be out of date, because it reaches no controller";
+const ISOLATED_REASON: &str =
+    "this node reaches no majority, so another one may know newer leaders";
 
 pub(super) struct Dispatcher {
     gate: SetupGate,
@@ -176,6 +178,12 @@ impl RequestTask {
         match body {
             RequestKind::Produce(body) => self.produce(head, client_id.as_deref(), body, order),
             RequestKind::Fetch(body) => self.fetch(head, body).boxed(),
+            body if self
+                .session
+                .must_ask_elsewhere(&body, &self.context.cluster) =>
+            {
+                ready(Reply::Close(ISOLATED_REASON.to_owned())).boxed()
+            }
             body => self
                 .serve(head, client_id.unwrap_or_default(), body)
                 .boxed(),

@@ -1,13 +1,19 @@
 //! The address and the principal of a connection's client.
 
 use std::net::SocketAddr;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, Instant};
 
 use chronik_model::NodeSpec;
 use chronik_model::acl::{AclClient, Principal};
+use kafka_protocol::messages::RequestKind;
 
 use super::passwords;
 use crate::cluster::Cluster;
+
+/// An isolated node answers the lookups of one connection for this long. That is enough for a client with
+/// several connections to ask another node, and for a tool to show what this node knows.
+const MAX_ISOLATED_LOOKUP_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Session {
@@ -17,6 +23,8 @@ pub(super) struct Session {
     pub principal: Principal,
     /// Set when the client shows the token of our own clients. On a listener without SASL, requests may come before that.
     own_client: OnceLock<OwnClient>,
+    /// The first of the latest lookups that all came while this node was isolated.
+    isolated_since: Mutex<Option<Instant>>,
 }
 
 #[derive(Debug)]
@@ -32,7 +40,27 @@ impl Session {
             client_address,
             principal,
             own_client: OnceLock::new(),
+            isolated_since: Mutex::new(None),
         }
+    }
+
+    /// Notes a lookup of a leader or a coordinator, and returns whether the connection must be closed instead of answering it.
+    ///
+    /// librdkafka asks only the brokers to which it is connected. If that is just an isolated node, the client learns of
+    /// the new leaders only after it has lost that connection.
+    pub(super) fn must_ask_elsewhere(&self, request: &RequestKind, cluster: &Cluster) -> bool {
+        match request {
+            // Tools poll for all topics, and want the view of each node.
+            RequestKind::Metadata(metadata) if metadata.topics.is_some() => {}
+            RequestKind::FindCoordinator(_) => {}
+            _ => return false,
+        }
+        let mut since = self.isolated_since.lock().expect("no holder panics");
+        if !cluster.may_be_isolated() {
+            *since = None;
+            return false;
+        }
+        since.get_or_insert_with(Instant::now).elapsed() >= MAX_ISOLATED_LOOKUP_TIME
     }
 
     /// Checks a message of our own SASL mechanism, and returns whether it is accepted.

@@ -209,6 +209,15 @@ impl Cluster {
         peers.reaches_majority(me, &Voters::uniform(&nodes))
     }
 
+    /// Whether this node reaches no majority, although enough other nodes may be running to form one without it.
+    pub(crate) fn may_be_isolated(&self) -> bool {
+        let me = self.spec().node;
+        let voters = Voters::uniform(&self.spec().node_ids());
+        let peers = self.context.peers.borrow();
+        !peers.reaches_majority(me, &voters)
+            && voters.have_majority(|node| peers.may_be_running(node))
+    }
+
     /// Whether this node and every other node receive each other's pings.
     pub(crate) fn reaches_all_nodes(&self) -> bool {
         let peers = self.context.peers.borrow();

@@ -201,6 +201,7 @@ mod tests {
         let peer = PeerState {
             linked: true,
             alive: true,
+            down_cause: None,
             failed_at: None,
             boot: Some(BootId(9)),
             receives_from: [NodeId(1)].into(),

@@ -11,6 +11,7 @@ fn peer(alive: bool, reaches: &[u64]) -> PeerState {
     PeerState {
         linked: alive,
         alive,
+        down_cause: None,
         failed_at: None,
         boot: Some(BootId(1)),
         receives_from: reaches.clone(),

@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_model::{BootId, NodeId, defaults};
+use peer_table::DownCause;
 pub(crate) use peer_table::{PeerState, PeerTable};
 
 /// A timer delay of up to this is normal and does not extend the ping timeouts.
@@ -144,8 +145,7 @@ enum Liveness {
     /// Like `Alive`, but `extend_deadline` has already given the peer one more ping interval. It
     /// does so only once between two pings or HELLOs of the peer.
     Extended,
-    /// The peer's connection was refused or its pings timed out.
-    Dead,
+    Down(DownCause),
 }
 
 impl Detector {
@@ -299,6 +299,10 @@ impl Peer {
         PeerState {
             linked,
             alive: self.is_alive(),
+            down_cause: match self.liveness {
+                Liveness::Down(cause) => Some(cause),
+                Liveness::Alive | Liveness::Extended => None,
+            },
             failed_at: self
                 .last_ping_at
                 .filter(|_| !self.is_alive() && !self.leaving),
@@ -320,7 +324,7 @@ impl Peer {
     }
 
     fn is_alive(&self) -> bool {
-        self.liveness != Liveness::Dead
+        matches!(self.liveness, Liveness::Alive | Liveness::Extended)
     }
 
     fn on(&mut self, now: Instant, event: PeerEvent) -> PeerEventEffects {
@@ -411,7 +415,12 @@ impl Peer {
     fn dial_failed(&mut self, began: Instant, reason: String) -> PeerEventEffects {
         let is_new = self.set_reason(reason);
         let after_loss = self.lost_at.is_some_and(|lost| began >= lost);
-        let died = after_loss && self.inbound == 0 && self.mark_down();
+        let exited = Liveness::Down(DownCause::Exited);
+        let died = after_loss && self.inbound == 0 && self.liveness != exited;
+        if died {
+            self.mark_down();
+            self.liveness = exited;
+        }
         PeerEventEffects::published(is_new || died)
     }
 
@@ -455,11 +464,15 @@ impl Peer {
         }
     }
 
-    /// Returns whether the peer was up until now.
+    /// Returns whether the peer was up until now. A peer that is already down keeps its cause.
     fn mark_down(&mut self) -> bool {
         self.receives_from.clear();
         self.reaches.clear();
-        std::mem::replace(&mut self.liveness, Liveness::Dead) != Liveness::Dead
+        let was_alive = self.is_alive();
+        if was_alive {
+            self.liveness = Liveness::Down(DownCause::Silent);
+        }
+        was_alive
     }
 
     fn set_reason(&mut self, reason: String) -> bool {

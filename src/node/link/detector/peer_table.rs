@@ -11,6 +11,8 @@ pub(crate) struct PeerState {
     pub linked: bool,
     /// False once the detector has marked the peer as down; true at the start.
     pub alive: bool,
+    /// `None` while `alive` is true.
+    pub down_cause: Option<DownCause>,
     /// For a peer that is down without having announced a shutdown: the time of its last ping.
     pub failed_at: Option<Instant>,
     /// `None` before the peer's first HELLO.
@@ -24,6 +26,14 @@ pub(crate) struct PeerState {
     pub leaving: bool,
     /// Why `linked` is false.
     pub reason: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum DownCause {
+    /// The peer's pings have timed out. It may be running behind a cut link.
+    Silent,
+    /// The peer refuses connections.
+    Exited,
 }
 
 /// The detector's state of all peers. Each change replaces the whole table.
@@ -40,6 +50,13 @@ impl PeerTable {
     pub(crate) fn reaches(&self, local_node: NodeId, node: NodeId) -> bool {
         let receives_me = |peer: &PeerState| peer.alive && peer.receives_from.contains(&local_node);
         node == local_node || self.peers.get(&node).is_some_and(receives_me)
+    }
+
+    /// Whether `node` is a peer that is not known to have exited.
+    pub(crate) fn may_be_running(&self, node: NodeId) -> bool {
+        self.peers
+            .get(&node)
+            .is_some_and(|peer| peer.down_cause != Some(DownCause::Exited))
     }
 
     /// Whether a node is running, according to its own pings or to a peer that receives them.

@@ -26,8 +26,8 @@ HEAD = """\
 
 The [rule](concepts.md#rule) is `orders => invoices` for exactly once, and `orders -> invoices` for at least once. Some
 clients do not fully implement KIP-447, so a rebalance can repeat their records in spite of transactions. For those
-clients, the table uses the at-least-once rule even with transactions. The version of confluent-kafka is also that of the
-librdkafka in it.
+clients, the table uses the at-least-once rule even with transactions. The version of confluent-kafka is also that of
+the librdkafka in it.
 
 | library | release | transactions | rule | verdict | failing round | known defect |
 |---|---|---|---|---|---|---|

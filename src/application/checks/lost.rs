@@ -1,6 +1,7 @@
 //! An acked batch must be at its offset, whatever its `acks`, unless retention, compaction or the user has removed it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
 
 use chronik_supervisor::traffic::{
     BatchResult, FaultPeriod, Partition, ProducerEpoch, SentBatch, Traffic,
@@ -107,6 +108,7 @@ pub(super) fn check<'a>(
         };
         match producer.topics.logs.get(&batch.partition) {
             None => without_topic.push(BatchPart::whole(batch)),
+            Some(_) if emptied(producer.traffic, batch) == Some(Emptied::BeforeFault) => {}
             Some(log) if lacks(log, batch, offset) || acks.is_overwritten(batch, offset) => {
                 lost.push(BatchPart::whole(batch));
             }
@@ -137,11 +139,8 @@ pub(super) fn check_deleted<'a>(producer: &Producer<'a>) -> Option<ClientProblem
         batch.first_digest.is_none() && traffic.deleted_topics.contains(&*batch.partition.topic)
     };
     let is_at_risk = |batch: &SentBatch| {
-        let mut faults = traffic
-            .faults
-            .iter()
-            .filter(|period| may_lose(period, batch));
-        faults.any(|period| is_in_deleted_topic(batch) || is_emptied_after(traffic, batch, period))
+        (is_in_deleted_topic(batch) && first_risk(traffic, batch).is_some())
+            || emptied(traffic, batch) == Some(Emptied::AfterFault)
     };
     let acked = |is_selected: &dyn Fn(&SentBatch) -> bool| {
         let batches = producer.batches.iter().copied();
@@ -156,13 +155,37 @@ pub(super) fn check_deleted<'a>(producer: &Producer<'a>) -> Option<ClientProblem
         .or_else(|| acked(&is_in_deleted_topic).map(ClientProblem::TopicDeleted))
 }
 
-/// Whether a DeleteRecords request has removed the batch after this fault had begun.
-fn is_emptied_after(traffic: &Traffic, batch: &SentBatch, fault: &FaultPeriod) -> bool {
-    traffic.deleted_records.iter().any(|deletion| {
+/// When a DeleteRecords request has removed a batch, relative to the first fault that may lose the batch.
+#[derive(Clone, Copy, PartialEq)]
+enum Emptied {
+    /// The fault had nothing left to lose, even if the log has started again at offset 0.
+    BeforeFault,
+    /// The deletion hides whether the fault has lost the batch.
+    AfterFault,
+}
+
+/// Returns `None` unless the batch has met both a deletion and such a fault.
+fn emptied(traffic: &Traffic, batch: &SentBatch) -> Option<Emptied> {
+    let deletion = traffic.deleted_records.iter().find(|deletion| {
         deletion.partition == batch.partition
-            && deletion.at >= fault.began
+            && deletion.at >= batch.sent
             && batch.acked_offset() < Some(deletion.log_start_offset)
+    })?;
+    Some(if deletion.at < first_risk(traffic, batch)? {
+        Emptied::BeforeFault
+    } else {
+        Emptied::AfterFault
     })
+}
+
+/// When the first fault began that may lose the batch.
+fn first_risk(traffic: &Traffic, batch: &SentBatch) -> Option<Duration> {
+    traffic
+        .faults
+        .iter()
+        .filter(|period| may_lose(period, batch))
+        .map(|period| period.began)
+        .min()
 }
 
 /// Whether this fault can make a correct cluster lose an acked batch.

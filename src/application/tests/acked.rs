@@ -96,7 +96,16 @@ fn emptying_a_topic_does_not_hide_what_a_lost_disk_may_have_lost() {
     let disk_loss = || Fault::Disk(NodeId(1), DiskFault::Loss);
     let acked = || run().acked("a");
     acked().fault(disk_loss()).with(empty).finds(&[Undecided]);
-    acked().with(empty).after(1).fault(disk_loss()).finds(&[]);
+    let emptied = || acked().with(empty).after(1);
+    emptied().fault(disk_loss()).finds(&[]);
+    let restart_log = |run: &mut Run| {
+        let log = run.log("out");
+        log.batches.clear();
+        log.removed_below = 0;
+        log.end = 0;
+    };
+    emptied().fault(disk_loss()).with(restart_log).finds(&[]);
+    emptied().with(restart_log).finds(&[Lost]);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! An acked batch must be at its offset, whatever its `acks`, unless retention, compaction or the user has removed it.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::{
@@ -13,30 +14,66 @@ use super::problem::{BatchPart, ClientProblem};
 use super::producer::Producer;
 use crate::outcome::PartitionLog;
 
-/// By partition and base offset: the batch that was last acked there. If a broker has assigned an offset twice, the
+/// By partition and base offset: the batches that were acked there. If a broker has assigned an offset twice, the
 /// earlier batch is lost, even if the log no longer shows that, or the two have equal records.
-pub(super) struct LastAcks<'a>(HashMap<&'a Partition, BTreeMap<i64, &'a SentBatch>>);
+pub(super) struct AcksByOffset<'a>(HashMap<&'a Partition, BTreeMap<i64, Vec<&'a SentBatch>>>);
 
-impl<'a> LastAcks<'a> {
+impl<'a> AcksByOffset<'a> {
     pub(super) fn new(traffic: &'a Traffic) -> Self {
-        let mut acks = HashMap::<_, BTreeMap<_, _>>::new();
+        let mut acks = HashMap::<_, BTreeMap<_, Vec<_>>>::new();
         for batch in &traffic.batches {
             if let Some(offset) = required_offset(batch) {
                 acks.entry(&batch.partition)
                     .or_default()
-                    .insert(offset, batch);
+                    .entry(offset)
+                    .or_default()
+                    .push(batch);
             }
         }
         Self(acks)
     }
 
-    fn is_overwritten(&self, batch: &SentBatch, offset: i64) -> bool {
-        let end = offset.saturating_add(batch.records.into());
-        self.0[&batch.partition]
-            .range(..end)
-            .rev()
-            .take_while(|(start, other)| start.saturating_add(other.records.into()) > offset)
-            .any(|(_, other)| other.sent > batch.ended && !is_retry(other, batch))
+    /// The later batches that a broker has acked at some of these offsets of `batch`.
+    fn overwrites<'b>(
+        &'b self,
+        batch: &'b SentBatch,
+        offsets: Range<i64>,
+    ) -> impl Iterator<Item = &'b SentBatch> {
+        let acks = self.0.get(&batch.partition).into_iter();
+        acks.flat_map(move |acks| acks.range(..offsets.end).rev())
+            .map(move |(start, batches)| {
+                let reaches = move |other: &&SentBatch| {
+                    start.saturating_add(other.records.into()) > offsets.start
+                };
+                batches.iter().copied().filter(reaches).collect::<Vec<_>>()
+            })
+            .take_while(|overlapping| !overlapping.is_empty())
+            .flatten()
+            .filter(move |other| other.sent > batch.ended && !is_retry(other, batch))
+    }
+
+    /// The offsets of an acked batch that no DeleteRecords request has removed before `time`. A deletion does not count
+    /// once the offsets belong to another batch.
+    fn undeleted_offsets(
+        &self,
+        traffic: &Traffic,
+        batch: &SentBatch,
+        time: Duration,
+    ) -> Range<i64> {
+        let start = batch.acked_offset().unwrap_or_default();
+        let end = start.saturating_add(batch.records.into());
+        let until = self
+            .overwrites(batch, start..end)
+            .map(|other| other.sent)
+            .fold(time, Duration::min);
+        let deleted_below = traffic
+            .deleted_records
+            .iter()
+            .filter(|deletion| deletion.partition == batch.partition)
+            .filter(|deletion| (batch.sent..until).contains(&deletion.at))
+            .map(|deletion| deletion.log_start_offset)
+            .fold(start, i64::max);
+        deleted_below.min(end)..end
     }
 }
 
@@ -98,7 +135,7 @@ pub(super) fn required_offset(batch: &SentBatch) -> Option<i64> {
 /// no client was seen to delete it.
 pub(super) fn check<'a>(
     producer: &Producer<'a>,
-    acks: &LastAcks<'_>,
+    acks: &AcksByOffset<'_>,
 ) -> [Option<ClientProblem<'a>>; 3] {
     let mut lost = Vec::new();
     let mut without_topic = Vec::new();
@@ -106,13 +143,16 @@ pub(super) fn check<'a>(
         let Some(offset) = required_offset(batch) else {
             continue;
         };
-        match producer.topics.logs.get(&batch.partition) {
-            None => without_topic.push(BatchPart::whole(batch)),
-            Some(_) if emptied(producer.traffic, batch) == Some(Emptied::BeforeFault) => {}
-            Some(log) if lacks(log, batch, offset) || acks.is_overwritten(batch, offset) => {
-                lost.push(BatchPart::whole(batch));
-            }
-            Some(_) => {}
+        let Some(log) = producer.topics.logs.get(&batch.partition) else {
+            without_topic.push(BatchPart::whole(batch));
+            continue;
+        };
+        let kept = acks.undeleted_offsets(producer.traffic, batch, Duration::MAX);
+        let records = kept.start.abs_diff(kept.end);
+        if records > 0
+            && (lacks(log, batch, offset) || acks.overwrites(batch, kept).next().is_some())
+        {
+            lost.push(BatchPart { batch, records });
         }
     }
     let sequences = FirstBatchBySequence::new(
@@ -133,14 +173,19 @@ pub(super) fn check<'a>(
 }
 
 /// The acked batches that a client has deleted before they could be read. No log shows whether they were lost before.
-pub(super) fn check_deleted<'a>(producer: &Producer<'a>) -> Option<ClientProblem<'a>> {
+pub(super) fn check_deleted<'a>(
+    producer: &Producer<'a>,
+    acks: &AcksByOffset<'_>,
+) -> Option<ClientProblem<'a>> {
     let traffic = producer.traffic;
     let is_in_deleted_topic = |batch: &SentBatch| {
         batch.first_digest.is_none() && traffic.deleted_topics.contains(&*batch.partition.topic)
     };
     let is_at_risk = |batch: &SentBatch| {
-        (is_in_deleted_topic(batch) && first_risk(traffic, batch).is_some())
-            || emptied(traffic, batch) == Some(Emptied::AfterFault)
+        let undeleted_at = |time| acks.undeleted_offsets(traffic, batch, time);
+        first_risk(traffic, batch).is_some_and(|risk| {
+            is_in_deleted_topic(batch) || undeleted_at(risk) != undeleted_at(Duration::MAX)
+        })
     };
     let acked = |is_selected: &dyn Fn(&SentBatch) -> bool| {
         let batches = producer.batches.iter().copied();
@@ -153,29 +198,6 @@ pub(super) fn check_deleted<'a>(producer: &Producer<'a>) -> Option<ClientProblem
     acked(&is_at_risk)
         .map(ClientProblem::DeletedAfterFault)
         .or_else(|| acked(&is_in_deleted_topic).map(ClientProblem::TopicDeleted))
-}
-
-/// When a DeleteRecords request has removed a batch, relative to the first fault that may lose the batch.
-#[derive(Clone, Copy, PartialEq)]
-enum Emptied {
-    /// The fault had nothing left to lose, even if the log has started again at offset 0.
-    BeforeFault,
-    /// The deletion hides whether the fault has lost the batch.
-    AfterFault,
-}
-
-/// Returns `None` unless the batch has met both a deletion and such a fault.
-fn emptied(traffic: &Traffic, batch: &SentBatch) -> Option<Emptied> {
-    let deletion = traffic.deleted_records.iter().find(|deletion| {
-        deletion.partition == batch.partition
-            && deletion.at >= batch.sent
-            && batch.acked_offset() < Some(deletion.log_start_offset)
-    })?;
-    Some(if deletion.at < first_risk(traffic, batch)? {
-        Emptied::BeforeFault
-    } else {
-        Emptied::AfterFault
-    })
 }
 
 /// When the first fault began that may lose the batch.

@@ -62,13 +62,13 @@ pub(crate) struct CheckedClient<'a> {
 pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = CheckedClient<'_>> {
     let fetches = Fetches::new(&recording.traffic, &recording.topics);
     let mut stored = StoredRecords::new(&recording.traffic, &recording.topics);
-    let acks = lost::LastAcks::new(&recording.traffic);
+    let acks = lost::AcksByOffset::new(&recording.traffic);
     let ends = torn_transaction::RequestedEnds::new(&recording.traffic);
     Producer::all(recording).into_iter().map(move |producer| {
         let mut problems = Vec::new();
         if recording.traffic.is_manual(producer.client) {
             // The page sends each record once, and shows the result to its user. So only the cluster can be at fault.
-            problems.push(lost::check_deleted(&producer));
+            problems.push(lost::check_deleted(&producer, &acks));
             problems.extend(lost::check(&producer, &acks));
         } else {
             problems.extend([
@@ -76,7 +76,7 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
                 fetches.consumed_again(producer.client),
                 resumption::check(&recording.traffic, producer.client),
                 stuck::check(recording, producer.client),
-                lost::check_deleted(&producer),
+                lost::check_deleted(&producer, &acks),
             ]);
             problems.extend(fetches.skipped_offsets(producer.client));
             problems.extend(unacked::check(&producer, &stored, recording));

@@ -83,29 +83,62 @@ fn unchecked_records_of_a_deleted_topic_do_not_pass_after_a_fault_that_can_lose_
     );
 }
 
-#[test]
-fn emptying_a_topic_does_not_hide_what_a_lost_disk_may_have_lost() {
-    let empty = |run: &mut Run| {
-        run.log("out").removed_below = 1;
-        run.traffic.deleted_records.push(RecordDeletion {
+impl Recording {
+    fn deleted_below(mut self, offset: i64) -> Self {
+        self.log("out").removed_below = offset;
+        self.traffic.deleted_records.push(RecordDeletion {
             partition: partition("out"),
-            log_start_offset: 1,
-            at: run.traffic.now,
+            log_start_offset: offset,
+            at: self.traffic.now,
         });
-    };
-    let disk_loss = || Fault::Disk(NodeId(1), DiskFault::Loss);
-    let acked = || run().acked("a");
-    acked().fault(disk_loss()).with(empty).finds(&[Undecided]);
-    let emptied = || acked().with(empty).after(1);
-    emptied().fault(disk_loss()).finds(&[]);
-    let restart_log = |run: &mut Run| {
-        let log = run.log("out");
+        self.after(1)
+    }
+
+    /// A node that has no replica of the output loses its disk.
+    fn other_disk_lost(self) -> Self {
+        self.fault(Fault::Disk(NodeId(2), DiskFault::Loss))
+    }
+
+    /// The log of the output starts again at offset 0.
+    fn only_disk_lost(mut self) -> Self {
+        let log = self.log("out");
         log.batches.clear();
         log.removed_below = 0;
         log.end = 0;
+        self.fault(Fault::Disk(NodeId(1), DiskFault::Loss))
+    }
+}
+
+#[test]
+fn emptying_a_topic_does_not_hide_what_a_lost_disk_may_have_lost() {
+    let at_risk = || run().acked("a").other_disk_lost();
+    at_risk().deleted_below(1).finds(&[Undecided]);
+    at_risk()
+        .deleted_below(1)
+        .only_disk_lost()
+        .finds(&[Undecided]);
+    let overwritten = || {
+        run()
+            .acked("a")
+            .only_disk_lost()
+            .acked("b")
+            .deleted_below(1)
     };
-    emptied().fault(disk_loss()).with(restart_log).finds(&[]);
-    emptied().with(restart_log).finds(&[Lost]);
+    overwritten().finds(&[Lost, Undecided]);
+    overwritten()
+        .only_disk_lost()
+        .acked("c")
+        .finds(&[Lost, Undecided]);
+}
+
+#[test]
+fn a_lost_disk_loses_only_the_records_that_were_not_deleted_before() {
+    let deleted_below = |offset| run().acked("abc").deleted_below(offset);
+    deleted_below(1).other_disk_lost().finds(&[]);
+    deleted_below(3).only_disk_lost().finds(&[]);
+    deleted_below(3).only_disk_lost().acked("d").finds(&[]);
+    let report = deleted_below(1).only_disk_lost().finds(&[Lost]);
+    assert!(report.findings[0].message.starts_with("2 records"));
 }
 
 #[test]

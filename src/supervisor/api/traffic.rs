@@ -326,6 +326,13 @@ impl Traffic {
         self.refusals.len() >= MAX_SHOWN_REFUSALS || self.refusals.iter().any(names_topic)
     }
 
+    /// Whether a DeleteRecords request has removed records of `partition`.
+    pub fn has_deleted_records(&self, partition: &Partition) -> bool {
+        self.deleted_records
+            .iter()
+            .any(|deletion| deletion.partition == *partition && deletion.log_start_offset > 0)
+    }
+
     /// Whether the client with this index makes manual changes. See [`is_manual_client`].
     pub fn is_manual(&self, client: usize) -> bool {
         self.clients

@@ -6,9 +6,12 @@ use chronik_client::transactions::init_request;
 use chronik_client::{BrokerAddress, BrokerProfile};
 use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId, TopicName,
-    TransactionalId,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId, OffsetCommitRequest,
+    TopicName, TransactionalId,
 };
 
 use crate::support::cluster::{SOON, broker_at};
@@ -65,6 +68,11 @@ async fn a_write_is_stored_exactly_if_its_error_says_that_it_may_be() {
     let cluster = RelayedNode::start();
     let broker = cluster.connect().await;
     for (name, error) in [
+        ("NOT_LEADER_OR_FOLLOWER", ResponseError::NotLeaderOrFollower),
+        (
+            "NOT_LEADER_OR_FOLLOWER/executed",
+            ResponseError::NotLeaderOrFollower,
+        ),
         ("NOT_ENOUGH_REPLICAS", ResponseError::NotEnoughReplicas),
         (
             "NOT_ENOUGH_REPLICAS_AFTER_APPEND",
@@ -83,14 +91,12 @@ async fn a_write_is_stored_exactly_if_its_error_says_that_it_may_be() {
         cluster
             .user
             .script("chronik-dev consume a --from-beginning"),
-        "NOT_ENOUGH_REPLICAS_AFTER_APPEND\n"
+        "NOT_LEADER_OR_FOLLOWER/executed\nNOT_ENOUGH_REPLICAS_AFTER_APPEND\n"
     );
 }
 
-#[tokio::test]
-async fn a_member_that_is_said_to_be_unknown_is_removed() {
-    let cluster = RelayedNode::start();
-    let broker = cluster.connect().await;
+/// Joins the group `g` with the protocol of KIP-848, and returns the member's next heartbeat.
+async fn join_group(cluster: &RelayedNode, broker: &Admin) -> ConsumerGroupHeartbeatRequest {
     let join = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(GroupId("g".into()))
         .with_member_id("member".into())
@@ -105,10 +111,48 @@ async fn a_member_that_is_said_to_be_unknown_is_removed() {
             .ok_or(format!("{joined:?}"))
     })
     .await;
-    let heartbeat = ConsumerGroupHeartbeatRequest::default()
+    ConsumerGroupHeartbeatRequest::default()
         .with_group_id(join.group_id)
         .with_member_id(join.member_id)
-        .with_member_epoch(epoch);
+        .with_member_epoch(epoch)
+}
+
+#[tokio::test]
+async fn a_member_whose_epoch_is_said_to_be_stale_gets_a_new_one() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    let heartbeat = join_group(&cluster, &broker).await;
+    let partition = OffsetCommitRequestPartition::default().with_committed_offset(1);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(TopicName("a".into()))
+        .with_partitions(vec![partition]);
+    let commit = OffsetCommitRequest::default()
+        .with_group_id(heartbeat.group_id.clone())
+        .with_member_id(heartbeat.member_id.clone())
+        .with_generation_id_or_member_epoch(heartbeat.member_epoch)
+        .with_topics(vec![topic]);
+
+    cluster.fail_once("offset-commit STALE_MEMBER_EPOCH");
+    let refused = broker.call(commit).await.unwrap();
+    assert_eq!(
+        refused.topics[0].partitions[0].error_code,
+        ResponseError::StaleMemberEpoch.code()
+    );
+    until("the member has a new epoch", async || {
+        let response = broker.call(heartbeat.clone()).await.unwrap();
+        (response.error_code == 0 && response.member_epoch > heartbeat.member_epoch)
+            .then_some(())
+            .ok_or(format!("{response:?}"))
+    })
+    .await;
+    assert_eq!(broker.member_ids("g").await.unwrap(), ["member"]);
+}
+
+#[tokio::test]
+async fn a_member_that_is_said_to_be_unknown_is_removed() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    let heartbeat = join_group(&cluster, &broker).await;
     let code = async || broker.call(heartbeat.clone()).await.unwrap().error_code;
 
     cluster.fail_once("consumer-group-heartbeat NOT_COORDINATOR");

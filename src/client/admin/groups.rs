@@ -7,10 +7,11 @@ use kafka_protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
 };
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ConsumerGroupDescribeRequest, DescribeGroupsRequest,
-    LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
+    ApiKey, ApiVersionsRequest, ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest,
+    DescribeGroupsRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
 use serde::Serialize;
+use uuid::Uuid;
 
 use super::offsets::group_id;
 use super::{Admin, topic_name};
@@ -18,6 +19,10 @@ use crate::CallError;
 
 /// The state of a group that does not exist, up to version 5 of DescribeGroups.
 const DEAD: &str = "Dead";
+/// The member epoch with which a member leaves its group (KIP-848).
+const LEAVING_EPOCH: i32 = -1;
+/// A member without topics has no partition to revoke, so any positive timeout will do.
+const REBALANCE_TIMEOUT_MS: i32 = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct GroupMember {
@@ -136,6 +141,25 @@ impl Admin {
             return Ok(());
         }
         self.check(code, None)
+    }
+
+    /// Raises the epoch of a group of KIP-848 without moving a partition: a member without topics joins and leaves. Does
+    /// nothing to a classic group. Fails as [`Self::remove_member`] does.
+    pub async fn raise_group_epoch(&self, group: &str) -> Result<(), CallError> {
+        if self.server_assigned_members(group).await?.is_none() {
+            return Ok(());
+        }
+        let member = ConsumerGroupHeartbeatRequest::default()
+            .with_group_id(group_id(group))
+            .with_member_id(Uuid::new_v4().to_string().into());
+        let join = member
+            .clone()
+            .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)
+            .with_subscribed_topic_names(Some(Vec::new()))
+            .with_topic_partitions(Some(Vec::new()));
+        self.check(self.call(join).await?.error_code, None)?;
+        let leave = member.with_member_epoch(LEAVING_EPOCH);
+        self.check(self.call(leave).await?.error_code, None)
     }
 
     /// Returns all committed offsets of a consumer group, without those pending in open transactions. Fails if no valid

@@ -14,7 +14,7 @@ use chronik_model::{NodeId, Refusal, TopicId};
 use chronik_protocol::records::Record;
 use serde::{Deserialize, Serialize};
 
-use super::fault::{Fault, FaultApi, FaultId, KafkaError, RequestFeature, Situation};
+use super::fault::{Fault, FaultApi, FaultId, KafkaError, RequestFeature};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Traffic {
@@ -377,8 +377,10 @@ impl Activity {
         let has_feature = error
             .only
             .is_none_or(|feature| self.features.contains(&(error.api, feature)));
-        let can_happen = error.situation != Situation::PendingOffsets
-            || self.steps.contains(&FaultApi::TxnOffsetCommit);
+        let can_happen = error
+            .situation
+            .required_request()
+            .is_none_or(|api| self.steps.contains(&api));
         self.steps.contains(&error.api) && has_feature && can_happen
     }
 }

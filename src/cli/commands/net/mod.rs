@@ -6,9 +6,9 @@ mod requests;
 use std::time::Duration;
 
 use chronik_model::parse_duration;
-use chronik_supervisor::{ClientEffect, Fault, InjectedError, LinkFault, RequestFilter, Selector};
+use chronik_supervisor::{ClientEffect, Fault, LinkFault, RequestFilter, Selector};
 use link::{LinkArgs, LinkChange, select_nodes};
-use requests::RequestArgs;
+use requests::{NamedError, RequestArgs};
 
 use crate::cli::context::cluster::ClusterNameArgs;
 use crate::cli::context::duration::parse_fault_duration;
@@ -132,8 +132,8 @@ enum NetCommand {
         #[command(flatten)]
         requests: RequestArgs,
         /// Kafka's name or number of the error
-        #[arg(value_name = "ERROR", value_parser = requests::error_code, allow_negative_numbers = true)]
-        error: i16,
+        #[arg(value_name = "ERROR", value_parser = NamedError::parse, allow_negative_numbers = true)]
+        error: NamedError,
         #[command(flatten)]
         common: Common,
     },
@@ -179,18 +179,15 @@ impl NetCommand {
             Self::Slow { link, delay, .. } => link.fault(LinkChange::Slow(*delay), target).await,
             Self::Reset { link, .. } => link.fault(LinkChange::Reset, target).await,
             Self::LoseResponse { requests, common } => requests
-                .fault(|filter| ClientEffect::LoseResponse(once(filter, common)))
+                .fault(|filter| Ok(ClientEffect::LoseResponse(once(filter, common))))
                 .map(Fault::Client),
             Self::DeliverLate { requests, common } => requests
-                .fault(|filter| ClientEffect::DeliverLate(once(filter, common)))
+                .fault(|filter| Ok(ClientEffect::DeliverLate(once(filter, common))))
                 .map(Fault::Client),
             Self::Fail {
                 requests, error, ..
             } => requests
-                .fault(|filter| {
-                    let error = InjectedError::of(filter.api, *error);
-                    ClientEffect::Fail(filter, error)
-                })
+                .fault(|filter| error.effect(filter))
                 .map(Fault::Client),
         }
     }

@@ -1,7 +1,9 @@
 //! The arguments of faults that hit single requests of clients.
 
 use chronik_client::ErrorCode;
-use chronik_supervisor::{ClientEffect, ClientFault, FaultApi, RequestFilter};
+use chronik_supervisor::{
+    ClientEffect, ClientFault, FaultApi, InjectedError, KafkaError, RequestFilter,
+};
 
 use crate::cli::output::outcome::Failure;
 
@@ -26,10 +28,10 @@ pub(super) struct RequestArgs {
 
 impl RequestArgs {
     /// The fault that applies `effect` to these requests, at all nodes. Fails if `--topic` is given for an API without
-    /// topics.
+    /// topics, or if `effect` fails.
     pub(super) fn fault(
         &self,
-        effect: impl FnOnce(RequestFilter) -> ClientEffect,
+        effect: impl FnOnce(RequestFilter) -> Result<ClientEffect, Failure>,
     ) -> Result<ClientFault, Failure> {
         if self.topic.is_some() && !self.api.has_topics() {
             return Err(
@@ -44,13 +46,51 @@ impl RequestArgs {
                 topic: self.topic.clone(),
                 count: self.count,
                 ..RequestFilter::all(self.api)
-            }),
+            })?,
         })
     }
 }
 
-/// Parses a Kafka error code by name or number. Fails for an unknown one, and suggests a name.
-pub(super) fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
+/// An error as the user has named it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct NamedError {
+    code: i16,
+    /// The text after a slash, such as `executed`. It selects one of two rows with this code in the table of errors.
+    suffix: Option<String>,
+}
+
+impl NamedError {
+    /// Parses a name or number, which a suffix may follow. Fails for an unknown error, and suggests a name.
+    pub(super) fn parse(text: &str) -> Result<Self, UnknownErrorCode> {
+        let mut parts = text.splitn(2, '/');
+        Ok(Self {
+            code: error_code(parts.next().unwrap_or(text))?,
+            suffix: parts.next().map(str::to_lowercase),
+        })
+    }
+
+    /// The effect that gives this error to the requests of `filter`. Fails if the table has no row with the suffix.
+    pub(super) fn effect(&self, filter: RequestFilter) -> Result<ClientEffect, Failure> {
+        let api = filter.api;
+        let Some(suffix) = &self.suffix else {
+            return Ok(ClientEffect::Fail(
+                filter,
+                InjectedError::of(api, self.code),
+            ));
+        };
+        let plain = ErrorCode(self.code).name();
+        let name = format!("{plain}/{suffix}");
+        let row = KafkaError::all_of(api)
+            .find(|row| row.to_string() == name)
+            .ok_or_else(|| {
+                Failure::usage(format!("{api} requests have no error {name}"))
+                    .hint(format!("write {plain} without a suffix"))
+            })?;
+        Ok(row.effect(filter.topic.as_deref(), filter.count))
+    }
+}
+
+fn error_code(text: &str) -> Result<i16, UnknownErrorCode> {
     let wanted = text.to_uppercase();
     let known = || (-1..ERROR_CODES).filter_map(ErrorCode::of);
     let found = known().find(|code| code.name() == wanted || code.0.to_string() == wanted);

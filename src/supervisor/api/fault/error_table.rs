@@ -5,27 +5,27 @@
 //! `ReplicaManager` and `Partition` for partitions, `GroupCoordinatorService` and `CoordinatorOperationExceptionHelper` for
 //! groups, and `TransactionCoordinator` and `TransactionStateManager` for transactions.
 //!
-//! The table leaves out the errors that need a state which a relay cannot bring about, such as ILLEGAL_GENERATION and
-//! FENCED_LEADER_EPOCH. The rounds with a real rebalance or a real failover cause those.
+//! The table leaves out ILLEGAL_GENERATION for the classic group protocol. A generation rises only while its members join
+//! again, which a relay cannot make them do. The rounds with a real rebalance cause that error.
 
 use std::fmt;
 
 use chronik_client::ErrorCode;
 use kafka_protocol::ResponseError::{
     self, ConcurrentTransactions, CoordinatorLoadInProgress, CoordinatorNotAvailable,
-    FencedMemberEpoch, FetchSessionIdNotFound, InvalidProducerEpoch, LeaderNotAvailable,
-    MessageTooLarge, NotCoordinator, NotEnoughReplicas, NotEnoughReplicasAfterAppend,
-    NotLeaderOrFollower, OffsetNotAvailable, ProducerFenced, RebalanceInProgress, RequestTimedOut,
-    UnknownLeaderEpoch, UnknownMemberId, UnknownTopicId, UnknownTopicOrPartition,
-    UnstableOffsetCommit,
+    FencedLeaderEpoch, FencedMemberEpoch, FetchSessionIdNotFound, IllegalGeneration,
+    InvalidProducerEpoch, LeaderNotAvailable, MessageTooLarge, NotCoordinator, NotEnoughReplicas,
+    NotEnoughReplicasAfterAppend, NotLeaderOrFollower, OffsetNotAvailable, ProducerFenced,
+    RebalanceInProgress, RequestTimedOut, StaleMemberEpoch, UnknownLeaderEpoch, UnknownMemberId,
+    UnknownTopicId, UnknownTopicOrPartition, UnstableOffsetCommit,
 };
 use serde::{Deserialize, Serialize};
 
 use self::ErrorPlace::{Partition, Response, Topic};
 use self::Situation::{
-    BatchTooLarge, CoordinatorLoads, CoordinatorMoved, LeaderChange, MemberRemoved, NoCoordinator,
-    Overload, PendingOffsets, ProducerReplaced, Rebalance, SessionLost, StaleMetadata,
-    TooFewReplicas, TransactionEnding,
+    BatchTooLarge, CoordinatorLoads, CoordinatorMoved, LeaderChange, MemberRemoved, NewMemberEpoch,
+    NoCoordinator, Overload, PendingOffsets, ProducerReplaced, Rebalance, SessionLost,
+    StaleMetadata, TooFewReplicas, TransactionEnding,
 };
 use super::request::FaultApi::{
     self, AddOffsetsToTxn, AddPartitionsToTxn, ConsumerGroupHeartbeat, EndTxn, Fetch,
@@ -33,8 +33,8 @@ use super::request::FaultApi::{
     OffsetCommit, OffsetFetch, OffsetForLeaderEpoch, Produce, SyncGroup, TxnOffsetCommit,
 };
 use super::request::RequestFeature::{
-    self, AcksAll, Commit, FetchSession, GroupKey, LatestOffset, LeaderEpoch, MemberId,
-    RequireStable, SeveralRecords, TopicIds, TopicNames, TransactionalId,
+    self, AcksAll, CanBeFenced, FetchSession, GroupKey, LatestOffset, LeaderEpoch, MemberId,
+    RequireStable, SeveralRecords, TopicIds, TopicNames, TransactionV2, TransactionalId,
 };
 
 /// An error as a relay injects it.
@@ -68,6 +68,8 @@ pub enum Situation {
     CoordinatorLoads,
     NoCoordinator,
     Rebalance,
+    /// Kafka 4.0 refuses each commit with an earlier member epoch. Later releases may accept some (KIP-1251).
+    NewMemberEpoch,
     MemberRemoved,
     PendingOffsets,
     TransactionEnding,
@@ -112,22 +114,26 @@ static TABLE: &[KafkaError] = &[
     row(Produce, NotLeaderOrFollower, Partition, LeaderChange).only(AcksAll).executed(),
     row(Produce, RequestTimedOut, Partition, Overload).only(AcksAll).executed(),
     row(Produce, UnknownTopicOrPartition, Partition, StaleMetadata),
+    row(Produce, ConcurrentTransactions, Partition, TransactionEnding).only(TransactionV2),
     row(Produce, MessageTooLarge, Partition, BatchTooLarge).only(SeveralRecords),
     row(Produce, InvalidProducerEpoch, Partition, ProducerReplaced).only(TransactionalId),
 
     row(Fetch, NotLeaderOrFollower, Partition, LeaderChange),
     row(Fetch, UnknownLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
+    row(Fetch, FencedLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
     row(Fetch, UnknownTopicOrPartition, Partition, StaleMetadata).only(TopicNames),
     row(Fetch, UnknownTopicId, Partition, StaleMetadata).only(TopicIds),
     row(Fetch, FetchSessionIdNotFound, Response, SessionLost).only(FetchSession),
 
     row(ListOffsets, NotLeaderOrFollower, Partition, LeaderChange),
     row(ListOffsets, UnknownLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
+    row(ListOffsets, FencedLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
     row(ListOffsets, OffsetNotAvailable, Partition, LeaderChange).only(LatestOffset),
     row(ListOffsets, UnknownTopicOrPartition, Partition, StaleMetadata),
 
     row(OffsetForLeaderEpoch, NotLeaderOrFollower, Partition, LeaderChange),
     row(OffsetForLeaderEpoch, UnknownLeaderEpoch, Partition, LeaderChange),
+    row(OffsetForLeaderEpoch, FencedLeaderEpoch, Partition, LeaderChange),
     row(OffsetForLeaderEpoch, UnknownTopicOrPartition, Partition, StaleMetadata),
 
     row(Metadata, LeaderNotAvailable, Partition, LeaderChange),
@@ -164,39 +170,58 @@ static TABLE: &[KafkaError] = &[
     row(OffsetFetch, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(OffsetFetch, NotCoordinator, Response, CoordinatorMoved),
     row(OffsetFetch, CoordinatorNotAvailable, Response, NoCoordinator),
+    row(OffsetFetch, StaleMemberEpoch, Response, NewMemberEpoch).only(MemberId),
+    row(OffsetFetch, UnknownMemberId, Response, MemberRemoved).only(MemberId),
     row(OffsetFetch, UnstableOffsetCommit, Partition, PendingOffsets).only(RequireStable),
 
     row(OffsetCommit, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
     row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
+    row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved).executed(),
+    row(OffsetCommit, CoordinatorNotAvailable, Partition, NoCoordinator),
     row(OffsetCommit, CoordinatorNotAvailable, Partition, TooFewReplicas).executed(),
     row(OffsetCommit, RequestTimedOut, Partition, Overload).executed(),
+    row(OffsetCommit, RebalanceInProgress, Partition, Rebalance).only(MemberId),
+    row(OffsetCommit, StaleMemberEpoch, Partition, NewMemberEpoch).only(MemberId),
     row(OffsetCommit, UnknownMemberId, Partition, MemberRemoved).only(MemberId),
 
     row(InitProducerId, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(InitProducerId, NotCoordinator, Response, CoordinatorMoved).only(TransactionalId),
+    row(InitProducerId, CoordinatorNotAvailable, Response, TooFewReplicas).only(TransactionalId),
     row(InitProducerId, CoordinatorNotAvailable, Response, Overload).only(TransactionalId).executed(),
     row(InitProducerId, ConcurrentTransactions, Response, TransactionEnding).only(TransactionalId),
 
     row(AddPartitionsToTxn, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
     row(AddPartitionsToTxn, NotCoordinator, Partition, CoordinatorMoved),
+    row(AddPartitionsToTxn, NotCoordinator, Partition, CoordinatorMoved).executed(),
+    row(AddPartitionsToTxn, CoordinatorNotAvailable, Partition, TooFewReplicas),
     row(AddPartitionsToTxn, CoordinatorNotAvailable, Partition, Overload).executed(),
     row(AddPartitionsToTxn, ConcurrentTransactions, Partition, TransactionEnding),
+    row(AddPartitionsToTxn, ProducerFenced, Partition, ProducerReplaced).only(CanBeFenced),
 
     row(AddOffsetsToTxn, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(AddOffsetsToTxn, NotCoordinator, Response, CoordinatorMoved),
+    row(AddOffsetsToTxn, NotCoordinator, Response, CoordinatorMoved).executed(),
+    row(AddOffsetsToTxn, CoordinatorNotAvailable, Response, TooFewReplicas),
     row(AddOffsetsToTxn, CoordinatorNotAvailable, Response, Overload).executed(),
     row(AddOffsetsToTxn, ConcurrentTransactions, Response, TransactionEnding),
+    row(AddOffsetsToTxn, ProducerFenced, Response, ProducerReplaced).only(CanBeFenced),
 
     row(TxnOffsetCommit, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
     row(TxnOffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
+    row(TxnOffsetCommit, NotCoordinator, Partition, CoordinatorMoved).executed(),
+    row(TxnOffsetCommit, CoordinatorNotAvailable, Partition, NoCoordinator),
     row(TxnOffsetCommit, CoordinatorNotAvailable, Partition, Overload).executed(),
+    row(TxnOffsetCommit, IllegalGeneration, Partition, NewMemberEpoch).only(MemberId),
+    row(TxnOffsetCommit, InvalidProducerEpoch, Partition, ProducerReplaced),
     row(TxnOffsetCommit, UnknownMemberId, Partition, MemberRemoved).only(MemberId),
 
     row(EndTxn, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(EndTxn, NotCoordinator, Response, CoordinatorMoved),
+    row(EndTxn, NotCoordinator, Response, CoordinatorMoved).executed(),
+    row(EndTxn, CoordinatorNotAvailable, Response, TooFewReplicas),
     row(EndTxn, CoordinatorNotAvailable, Response, Overload).executed(),
     row(EndTxn, ConcurrentTransactions, Response, TransactionEnding).executed(),
-    row(EndTxn, ProducerFenced, Response, ProducerReplaced).only(Commit),
+    row(EndTxn, ProducerFenced, Response, ProducerReplaced).only(CanBeFenced),
 ];
 
 impl KafkaError {
@@ -230,7 +255,7 @@ impl KafkaError {
     pub fn is_retriable(self) -> bool {
         !matches!(
             self.situation,
-            BatchTooLarge | MemberRemoved | ProducerReplaced | Rebalance
+            BatchTooLarge | MemberRemoved | NewMemberEpoch | ProducerReplaced | Rebalance
         )
     }
 
@@ -242,8 +267,11 @@ impl KafkaError {
 
     /// The errors that can follow this one while a broker restarts. Each list is one possible sequence.
     pub fn follow_up_sequences(self) -> Vec<Vec<Self>> {
+        if self.injected.is_executed {
+            return Vec::new();
+        }
         let is_not_leader = self.injected.code == NotLeaderOrFollower.code();
-        if is_not_leader && [Produce, Fetch].contains(&self.api) && !self.injected.is_executed {
+        if is_not_leader && [Produce, Fetch].contains(&self.api) {
             let applies = |next: &Self| self.api == Produce || !next.is_only_for_producers();
             return Self::all_of(Metadata)
                 .filter(applies)
@@ -309,6 +337,19 @@ impl fmt::Display for KafkaError {
     }
 }
 
+impl Situation {
+    /// A kind of request that clients must have sent, or else the situation cannot arise.
+    pub(crate) fn required_request(self) -> Option<FaultApi> {
+        match self {
+            PendingOffsets => Some(TxnOffsetCommit),
+            // Each of these requests exists in only one of the two group protocols.
+            Rebalance => Some(SyncGroup),
+            NewMemberEpoch => Some(ConsumerGroupHeartbeat),
+            _ => None,
+        }
+    }
+}
+
 impl fmt::Display for Situation {
     /// A clause that can follow "when".
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -325,6 +366,9 @@ impl fmt::Display for Situation {
             CoordinatorLoads => "a new coordinator is still loading its state",
             NoCoordinator => "the coordinator is shutting down, or has no successor yet",
             Rebalance => "the group rebalances",
+            NewMemberEpoch => {
+                "a rebalance of KIP-848 has raised the member's epoch, and left it its partitions"
+            }
             MemberRemoved => "the group has removed the member",
             PendingOffsets => "an open transaction has offsets of the group",
             TransactionEnding => "the markers of a transaction are still being written",

@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 const FETCH_WITH_TOPIC_IDS: i16 = 13;
 /// The first version of ListOffsets that can get OFFSET_NOT_AVAILABLE (KIP-207).
 const LIST_OFFSETS_WITH_NOT_AVAILABLE: i16 = 5;
-/// The first version of EndTxn that can get PRODUCER_FENCED (KIP-588).
-const END_TXN_WITH_FENCED: i16 = 2;
+/// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn that can get PRODUCER_FENCED (KIP-588).
+const WITH_PRODUCER_FENCED: i16 = 2;
+/// The first version of Produce that adds its partitions to the transaction (KIP-890).
+const PRODUCE_WITH_TRANSACTION_V2: i16 = 12;
 /// The timestamp with which ListOffsets asks for the log start offset.
 const EARLIEST: i64 = -2;
 
@@ -76,8 +78,10 @@ pub enum RequestFeature {
     LatestOffset,
     /// OffsetFetch waits for open transactions (KIP-447).
     RequireStable,
-    /// EndTxn commits, and can get PRODUCER_FENCED.
-    Commit,
+    /// The request continues or commits a transaction, in a version that can get PRODUCER_FENCED.
+    CanBeFenced,
+    /// Produce adds its partitions to the transaction (KIP-890).
+    TransactionV2,
 }
 
 impl FaultApi {
@@ -132,7 +136,7 @@ impl fmt::Display for FaultApi {
 }
 
 impl RequestFeature {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::AcksAll,
         Self::SeveralRecords,
         Self::TransactionalId,
@@ -144,7 +148,8 @@ impl RequestFeature {
         Self::TopicIds,
         Self::LatestOffset,
         Self::RequireStable,
-        Self::Commit,
+        Self::CanBeFenced,
+        Self::TransactionV2,
     ];
 
     /// The features of a request with this API version.
@@ -157,8 +162,8 @@ impl RequestFeature {
 
     fn is_in(self, request: &RequestKind, version: i16) -> bool {
         use RequestKind::{
-            EndTxn, Fetch, FindCoordinator, InitProducerId, JoinGroup, ListOffsets, OffsetCommit,
-            OffsetFetch, Produce, TxnOffsetCommit,
+            AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, Fetch, FindCoordinator, InitProducerId,
+            JoinGroup, ListOffsets, OffsetCommit, OffsetFetch, Produce, TxnOffsetCommit,
         };
         match (self, request) {
             (Self::AcksAll, Produce(produce)) => produce.acks == -1,
@@ -174,6 +179,10 @@ impl RequestFeature {
             (Self::MemberId, JoinGroup(join)) => !join.member_id.is_empty(),
             (Self::MemberId, OffsetCommit(commit)) => !commit.member_id.is_empty(),
             (Self::MemberId, TxnOffsetCommit(commit)) => !commit.member_id.is_empty(),
+            (Self::MemberId, OffsetFetch(fetch)) => fetch
+                .groups
+                .iter()
+                .any(|group| group.member_id.is_some() && group.member_epoch > 0),
             (Self::FetchSession, Fetch(fetch)) => fetch.session_epoch > 0,
             (Self::LeaderEpoch, Fetch(fetch)) => fetch
                 .topics
@@ -190,7 +199,13 @@ impl RequestFeature {
                     && listed_partitions(list).all(|partition| partition.timestamp != EARLIEST)
             }
             (Self::RequireStable, OffsetFetch(fetch)) => fetch.require_stable,
-            (Self::Commit, EndTxn(end)) => end.committed && version >= END_TXN_WITH_FENCED,
+            (Self::CanBeFenced, EndTxn(end)) => end.committed && version >= WITH_PRODUCER_FENCED,
+            (Self::CanBeFenced, AddPartitionsToTxn(_) | AddOffsetsToTxn(_)) => {
+                version >= WITH_PRODUCER_FENCED
+            }
+            (Self::TransactionV2, Produce(produce)) => {
+                produce.transactional_id.is_some() && version >= PRODUCE_WITH_TRANSACTION_V2
+            }
             _ => false,
         }
     }

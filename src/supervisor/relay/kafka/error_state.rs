@@ -1,5 +1,5 @@
 //! Makes an injected error true. If it says that a member, a fetch session or a producer's epoch is gone, the relay first
-//! removes that from the cluster.
+//! removes that from the cluster. If it says that a member's epoch is old, the relay first raises the epoch of the group.
 //!
 //! Otherwise the client would be in a state that Kafka never causes. For example, it would join again beside its old
 //! member, and wait for that member's session to expire.
@@ -18,8 +18,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The session epoch that closes a fetch session (KIP-227).
 const CLOSING_EPOCH: i32 = -1;
 
-/// Removes the member, fetch session or producer epoch of `request`, if the error `code` says that it is gone. `node` is
-/// the address to which the client has sent the request. Fails if a node does not answer or refuses.
+/// Removes the member, member epoch, fetch session or producer epoch of `request`, if the error `code` says that it is
+/// gone. `node` is the address to which the client has sent the request. Fails if a node does not answer or refuses.
 pub(super) async fn apply_to_cluster(
     request: &RequestKind,
     code: i16,
@@ -28,6 +28,9 @@ pub(super) async fn apply_to_cluster(
     match ResponseError::try_from_code(code) {
         Some(ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch) => {
             remove_member(request, node).await
+        }
+        Some(ResponseError::StaleMemberEpoch | ResponseError::IllegalGeneration) => {
+            raise_group_epoch(request, node).await
         }
         Some(ResponseError::FetchSessionIdNotFound) => close_session(request, node).await,
         Some(ResponseError::ProducerFenced | ResponseError::InvalidProducerEpoch) => {
@@ -38,29 +41,55 @@ pub(super) async fn apply_to_cluster(
 }
 
 async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
-    let (group, member) = match request {
-        RequestKind::JoinGroup(join) => (&join.group_id, &join.member_id),
-        RequestKind::SyncGroup(sync) => (&sync.group_id, &sync.member_id),
-        RequestKind::Heartbeat(heartbeat) => (&heartbeat.group_id, &heartbeat.member_id),
-        RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
-            (&heartbeat.group_id, &heartbeat.member_id)
-        }
-        RequestKind::LeaveGroup(leave) => {
-            // From version 3 on, the request has a list of members.
-            let listed = leave.members.first().map(|member| &member.member_id);
-            (&leave.group_id, listed.unwrap_or(&leave.member_id))
-        }
-        RequestKind::OffsetCommit(commit) => (&commit.group_id, &commit.member_id),
-        RequestKind::TxnOffsetCommit(commit) => (&commit.group_id, &commit.member_id),
-        _ => return Ok(()),
-    };
-    if member.is_empty() {
+    let Some(member) = GroupMember::of(request) else {
         return Ok(());
-    }
-    coordinator(node, CoordinatorOf::Group, group)
+    };
+    coordinator(node, CoordinatorOf::Group, member.group)
         .await?
-        .remove_member(group, member.to_string())
+        .remove_member(member.group, member.id.to_owned())
         .await
+}
+
+async fn raise_group_epoch(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
+    let Some(member) = GroupMember::of(request) else {
+        return Ok(());
+    };
+    coordinator(node, CoordinatorOf::Group, member.group)
+        .await?
+        .raise_group_epoch(member.group)
+        .await
+}
+
+struct GroupMember<'a> {
+    group: &'a str,
+    id: &'a str,
+}
+
+impl<'a> GroupMember<'a> {
+    /// The sender of `request`; `None` if the request names no member.
+    fn of(request: &'a RequestKind) -> Option<Self> {
+        let (group, id) = match request {
+            RequestKind::JoinGroup(join) => (&join.group_id, &join.member_id),
+            RequestKind::SyncGroup(sync) => (&sync.group_id, &sync.member_id),
+            RequestKind::Heartbeat(heartbeat) => (&heartbeat.group_id, &heartbeat.member_id),
+            RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
+                (&heartbeat.group_id, &heartbeat.member_id)
+            }
+            RequestKind::LeaveGroup(leave) => {
+                // From version 3 on, the request has a list of members.
+                let listed = leave.members.first().map(|member| &member.member_id);
+                (&leave.group_id, listed.unwrap_or(&leave.member_id))
+            }
+            RequestKind::OffsetFetch(fetch) => {
+                let group = fetch.groups.first()?;
+                (&group.group_id, group.member_id.as_ref()?)
+            }
+            RequestKind::OffsetCommit(commit) => (&commit.group_id, &commit.member_id),
+            RequestKind::TxnOffsetCommit(commit) => (&commit.group_id, &commit.member_id),
+            _ => return None,
+        };
+        (!id.is_empty()).then_some(Self { group, id })
+    }
 }
 
 async fn close_session(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {

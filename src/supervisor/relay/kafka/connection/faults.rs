@@ -88,28 +88,44 @@ impl ClientConnection {
             return Ok(None);
         };
         self.observer.note_rejection(fault, request, &rejection);
-        if let Err(error) = apply_to_cluster(request, code, self.route.broker()).await {
-            // The client gets no response, so the fault has not hit it.
-            let used_faults = &mut self.route.recorder.lock().activity.used_faults;
-            used_faults.retain(|used| *used != fault);
-            return Err(io::Error::other(error));
-        }
+        self.make_error_true(fault, request, code).await?;
         Ok(Some(rejection))
     }
 
-    /// Returns whether a fault has put an error code into the response.
-    pub(super) fn apply_failure(
+    /// Returns whether a fault has put an error code into the response. Fails as [`Self::reject`] does.
+    pub(super) async fn apply_failure(
         &self,
         step: Option<&RequestStep>,
+        request: &RequestKind,
         response: &mut ResponseKind,
-    ) -> bool {
-        let failed = self.use_fault(step, |effect| match effect {
+    ) -> io::Result<bool> {
+        let hit = self.use_fault(step, |effect| match effect {
             ClientEffect::Fail(filter, error) if !is_denied(&result_codes(response)) => {
-                error_response::fail_response(response, step?.version, filter, *error).then_some(())
+                error_response::fail_response(response, step?.version, filter, *error)
+                    .then_some(error.code)
             }
             _ => None,
         });
-        failed.is_some()
+        let Some((fault, code)) = hit else {
+            return Ok(false);
+        };
+        self.make_error_true(fault, request, code).await?;
+        Ok(true)
+    }
+
+    async fn make_error_true(
+        &self,
+        fault: FaultId,
+        request: &RequestKind,
+        code: i16,
+    ) -> io::Result<()> {
+        let applied = apply_to_cluster(request, code, self.route.broker()).await;
+        applied.map_err(|error| {
+            // The client gets no response, so the fault has not hit it.
+            let used_faults = &mut self.route.recorder.lock().activity.used_faults;
+            used_faults.retain(|used| *used != fault);
+            io::Error::other(error)
+        })
     }
 
     /// Returns whether a fault drops the response.

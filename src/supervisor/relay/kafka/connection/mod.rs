@@ -467,7 +467,9 @@ impl ClientConnection {
         {
             self.note_unread();
         }
-        changed |= self.apply_failure(step.as_ref(), &mut response);
+        changed |= self
+            .apply_failure(step.as_ref(), observed.request(), &mut response)
+            .await?;
         let ids = &node.profile().broker_ids;
         changed |= rewrite::advertise_relays(&mut response, &self.route.listener, ids);
         if self.apply_lost_response(step.as_ref(), &response) {

@@ -44,6 +44,12 @@ fn groups_in(request: &OffsetFetchRequest) -> Vec<&str> {
 }
 
 impl ObservedRequest<'_> {
+    pub(crate) fn request(&self) -> &RequestKind {
+        self.body
+            .as_ref()
+            .expect("only the methods that consume `self` take the request")
+    }
+
     /// Notes what the ACLs have denied, and which offsets a group has. `response` must be the node's own, without injected
     /// errors.
     pub(crate) fn note_true_response(&self, response: &ResponseKind) {

@@ -29,6 +29,9 @@ clients do not fully implement KIP-447, so a rebalance can repeat their records 
 clients, the table uses the at-least-once rule even with transactions. The version of confluent-kafka is also that of
 the librdkafka in it.
 
+The defect of confluent-kafka 2.4.0 is a race, so a single run can miss it. The rows for 2.4.0 and 2.5.0 use a service
+that goes on producing while it waits for acks, because such a service meets that race more often.
+
 | library | release | transactions | rule | verdict | failing round | known defect |
 |---|---|---|---|---|---|---|
 """

@@ -54,6 +54,9 @@ class Release(NamedTuple):
 JAVA = Library("Java", maven("kafka-clients"), "BillingJava.java")
 STREAMS = Library("Kafka Streams", maven("kafka-streams"), "BillingStreams.java")
 CONFLUENT = Library("confluent-kafka", pypi("confluent-kafka=={}"), "billing_confluent.py")
+# BATCH_NOT_REBUILT is a race. With billing_confluent.py, which waits for the acks of each poll, `burst` has met it in
+# only 2 of 6 runs.
+PIPELINED_CONFLUENT = CONFLUENT._replace(service="billing_confluent_pipelined.py")
 OLD_CONFLUENT = CONFLUENT._replace(install=pypi("confluent-kafka=={}", python="3.9"))
 OLDEST_CONFLUENT = OLD_CONFLUENT._replace(arguments=("from-zero",))
 FRANZ = Library("franz-go", go("github.com/twmb/franz-go@v{}"), "billing_franz.go")
@@ -145,8 +148,8 @@ CURRENT = [
 # A release with a defect, and then one in which that defect is repaired. For Kafka Streams, that is the current one.
 PAIRS = [
     Release(STREAMS, "3.9.1", False, (EARLY_FLUSH,)),
-    Release(CONFLUENT, "2.4.0", False, (BATCH_NOT_REBUILT,), (OFFSET_FETCH_STALL,)),
-    Release(CONFLUENT, "2.5.0", False, (), (OFFSET_FETCH_STALL,)),
+    Release(PIPELINED_CONFLUENT, "2.4.0", False, (BATCH_NOT_REBUILT,), (OFFSET_FETCH_STALL,)),
+    Release(PIPELINED_CONFLUENT, "2.5.0", False, (), (OFFSET_FETCH_STALL,)),
     Release(OLD_CONFLUENT, "1.8.2", False, (SEQUENCE_RESET,), (OFFSET_FETCH_STALL, LOADING_STALL)),
     Release(OLD_CONFLUENT, "1.9.2", False, (), (OFFSET_FETCH_STALL, LOADING_STALL)),
     Release(OLDEST_CONFLUENT, "1.6.1", True, (EMPTY_ABORT,), (OFFSET_FETCH_STALL, SEQUENCE_RESET)),

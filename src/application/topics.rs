@@ -292,9 +292,9 @@ impl TopicReader {
                     topics.logs.remove(&partition);
                 }
                 let log = topics.logs.entry(partition.clone()).or_insert(new);
-                // The log start offset may not show a deletion, because it returns to 0 if the only disk is lost.
-                let was_emptied = log.end == 0 && traffic.has_deleted_records(&partition);
-                log.is_complete &= !was_deleted && !was_emptied;
+                // Only the recording shows every deletion: the log start offset returns to 0 if the only disk is lost.
+                let was_deleted_unread = traffic.deleted_below(&partition) > log.end;
+                log.is_complete &= !was_deleted && !was_deleted_unread;
                 let leader = self.connect_to_leader(&view, &partition).await?;
                 self.read_log(&leader, &partition, log).await?;
                 // A gap is a loss unless the topic is compacted, or may have been.

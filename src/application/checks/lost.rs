@@ -14,66 +14,110 @@ use super::problem::{BatchPart, ClientProblem};
 use super::producer::Producer;
 use crate::outcome::PartitionLog;
 
-/// By partition and base offset: the batches that were acked there. If a broker has assigned an offset twice, the
-/// earlier batch is lost, even if the log no longer shows that, or the two have equal records.
-pub(super) struct AcksByOffset<'a>(HashMap<&'a Partition, BTreeMap<i64, Vec<&'a SentBatch>>>);
+/// The acked batches of a recording, indexed by their offsets. If a broker has assigned an offset twice, the earlier
+/// batch is lost, even if the log no longer shows that, or the two have equal records.
+pub(super) struct AcksByOffset<'a> {
+    traffic: &'a Traffic,
+    partitions: HashMap<&'a Partition, PartitionAcks<'a>>,
+}
+
+#[derive(Default)]
+struct PartitionAcks<'a> {
+    by_base_offset: BTreeMap<i64, Vec<&'a SentBatch>>,
+    /// The number of records in the largest batch. It bounds the search for the batches that contain an offset.
+    largest_batch: i64,
+}
+
+impl<'a> PartitionAcks<'a> {
+    fn overlapping(&self, offsets: Range<i64>) -> impl Iterator<Item = &'a SentBatch> {
+        self.by_base_offset
+            .range(offsets.start.saturating_sub(self.largest_batch)..offsets.end)
+            .flat_map(|(_, batches)| batches.iter().copied())
+            .filter(move |batch| acked_offsets(batch).is_some_and(|own| own.end > offsets.start))
+    }
+}
 
 impl<'a> AcksByOffset<'a> {
     pub(super) fn new(traffic: &'a Traffic) -> Self {
-        let mut acks = HashMap::<_, BTreeMap<_, Vec<_>>>::new();
+        let mut partitions = HashMap::<_, PartitionAcks<'_>>::new();
         for batch in &traffic.batches {
             if let Some(offset) = required_offset(batch) {
-                acks.entry(&batch.partition)
-                    .or_default()
-                    .entry(offset)
-                    .or_default()
-                    .push(batch);
+                let acks = partitions.entry(&batch.partition).or_default();
+                acks.by_base_offset.entry(offset).or_default().push(batch);
+                acks.largest_batch = acks.largest_batch.max(batch.records.into());
             }
         }
-        Self(acks)
+        Self {
+            traffic,
+            partitions,
+        }
     }
 
-    /// The later batches that a broker has acked at some of these offsets of `batch`.
-    fn overwrites<'b>(
-        &'b self,
-        batch: &'b SentBatch,
+    /// The batches that were sent after `batch`, and that a broker has acked at some of these offsets.
+    fn later_batches_at(
+        &self,
+        batch: &SentBatch,
         offsets: Range<i64>,
-    ) -> impl Iterator<Item = &'b SentBatch> {
-        let acks = self.0.get(&batch.partition).into_iter();
-        acks.flat_map(move |acks| acks.range(..offsets.end).rev())
-            .map(move |(start, batches)| {
-                let reaches = move |other: &&SentBatch| {
-                    start.saturating_add(other.records.into()) > offsets.start
-                };
-                batches.iter().copied().filter(reaches).collect::<Vec<_>>()
-            })
-            .take_while(|overlapping| !overlapping.is_empty())
-            .flatten()
+    ) -> impl Iterator<Item = &'a SentBatch> {
+        self.partitions
+            .get(&batch.partition)
+            .into_iter()
+            .flat_map(move |acks| acks.overlapping(offsets.clone()))
             .filter(move |other| other.sent > batch.ended && !is_retry(other, batch))
     }
 
-    /// The offsets of an acked batch that no DeleteRecords request has removed before `time`. A deletion does not count
-    /// once the offsets belong to another batch.
-    fn undeleted_offsets(
-        &self,
-        traffic: &Traffic,
-        batch: &SentBatch,
-        time: Duration,
-    ) -> Range<i64> {
-        let start = batch.acked_offset().unwrap_or_default();
-        let end = start.saturating_add(batch.records.into());
+    /// The offsets of `batch` that no DeleteRecords request has removed before `time`; `None` if the ack had no offset.
+    ///
+    /// After the loss of a disk, a broker may assign the same offsets to a later batch. A deletion from then on removes
+    /// that later batch, so it does not count for this one.
+    fn undeleted_offsets(&self, batch: &SentBatch, time: Duration) -> Option<Range<i64>> {
+        let offsets = acked_offsets(batch)?;
         let until = self
-            .overwrites(batch, start..end)
+            .later_batches_at(batch, offsets.clone())
             .map(|other| other.sent)
             .fold(time, Duration::min);
-        let deleted_below = traffic
+        let deleted_below = self
+            .deletions(batch, until)
+            .fold(offsets.start, i64::max)
+            .min(offsets.end);
+        Some(deleted_below..offsets.end)
+    }
+
+    /// The new log start offset of each deletion in the partition of `batch`, from its send until this time.
+    fn deletions(&self, batch: &SentBatch, until: Duration) -> impl Iterator<Item = i64> {
+        self.traffic
             .deleted_records
             .iter()
             .filter(|deletion| deletion.partition == batch.partition)
-            .filter(|deletion| (batch.sent..until).contains(&deletion.at))
+            .filter(move |deletion| (batch.sent..until).contains(&deletion.at))
             .map(|deletion| deletion.log_start_offset)
-            .fold(start, i64::max);
-        deleted_below.min(end)..end
+    }
+
+    /// The records of `batch` that `log` should have, but lacks.
+    fn lost_part<'b>(&self, batch: &'b SentBatch, log: &PartitionLog) -> Option<BatchPart<'b>> {
+        let base_offset = required_offset(batch)?;
+        let kept = self.undeleted_offsets(batch, Duration::MAX)?;
+        let records = kept.start.abs_diff(kept.end);
+        let is_lost =
+            lacks(log, batch, base_offset) || self.later_batches_at(batch, kept).next().is_some();
+        (is_lost && records > 0).then_some(BatchPart { batch, records })
+    }
+
+    /// The records of an acked batch that a client deleted after a fault that may have lost them.
+    fn part_deleted_after_fault<'b>(&self, batch: &'b SentBatch) -> Option<BatchPart<'b>> {
+        let fault_time = first_lossy_fault_time(self.traffic, batch)?;
+        if is_in_deleted_topic(self.traffic, batch) {
+            return Some(BatchPart::whole(batch));
+        }
+        let Some(at_fault) = self.undeleted_offsets(batch, fault_time) else {
+            // The ack had no offset, so any deletion may have reached the batch.
+            let deleted_until = |time| self.deletions(batch, time).max();
+            return (deleted_until(Duration::MAX) > deleted_until(fault_time))
+                .then(|| BatchPart::whole(batch));
+        };
+        let at_end = self.undeleted_offsets(batch, Duration::MAX)?;
+        let records = at_end.start.abs_diff(at_fault.start);
+        (records > 0).then_some(BatchPart { batch, records })
     }
 }
 
@@ -124,11 +168,16 @@ fn is_retry(later: &SentBatch, batch: &SentBatch) -> bool {
         && later.sequence == batch.sequence
 }
 
-/// The offset at which a log must have the batch. The ack of a duplicate may have none.
+/// The offsets that a broker has acked for the batch. The ack of a duplicate may have none.
+fn acked_offsets(batch: &SentBatch) -> Option<Range<i64>> {
+    let start = batch.acked_offset().filter(|offset| *offset >= 0)?;
+    Some(start..start.saturating_add(batch.records.into()))
+}
+
+/// The offset at which a log must have the batch.
 pub(super) fn required_offset(batch: &SentBatch) -> Option<i64> {
-    batch
-        .acked_offset()
-        .filter(|offset| *offset >= 0 && batch.first_digest.is_some())
+    batch.first_digest?;
+    Some(acked_offsets(batch)?.start)
 }
 
 /// Returns the batches that were dropped as repeated, the other lost ones, and those whose topic is gone although
@@ -140,19 +189,10 @@ pub(super) fn check<'a>(
     let mut lost = Vec::new();
     let mut without_topic = Vec::new();
     for batch in &producer.batches {
-        let Some(offset) = required_offset(batch) else {
-            continue;
-        };
-        let Some(log) = producer.topics.logs.get(&batch.partition) else {
-            without_topic.push(BatchPart::whole(batch));
-            continue;
-        };
-        let kept = acks.undeleted_offsets(producer.traffic, batch, Duration::MAX);
-        let records = kept.start.abs_diff(kept.end);
-        if records > 0
-            && (lacks(log, batch, offset) || acks.overwrites(batch, kept).next().is_some())
-        {
-            lost.push(BatchPart { batch, records });
+        match producer.topics.logs.get(&batch.partition) {
+            Some(log) => lost.extend(acks.lost_part(batch, log)),
+            None if required_offset(batch).is_some() => without_topic.push(BatchPart::whole(batch)),
+            None => {}
         }
     }
     let sequences = FirstBatchBySequence::new(
@@ -177,31 +217,28 @@ pub(super) fn check_deleted<'a>(
     producer: &Producer<'a>,
     acks: &AcksByOffset<'_>,
 ) -> Option<ClientProblem<'a>> {
-    let traffic = producer.traffic;
-    let is_in_deleted_topic = |batch: &SentBatch| {
-        batch.first_digest.is_none() && traffic.deleted_topics.contains(&*batch.partition.topic)
-    };
-    let is_at_risk = |batch: &SentBatch| {
-        let undeleted_at = |time| acks.undeleted_offsets(traffic, batch, time);
-        first_risk(traffic, batch).is_some_and(|risk| {
-            is_in_deleted_topic(batch) || undeleted_at(risk) != undeleted_at(Duration::MAX)
-        })
-    };
-    let acked = |is_selected: &dyn Fn(&SentBatch) -> bool| {
-        let batches = producer.batches.iter().copied();
-        non_empty(
-            batches
-                .filter(|batch| batch.acked_offset().is_some() && is_selected(batch))
-                .map(BatchPart::whole),
-        )
-    };
-    acked(&is_at_risk)
+    let acked = producer
+        .batches
+        .iter()
+        .copied()
+        .filter(|batch| batch.acked_offset().is_some());
+    let after_fault = acked
+        .clone()
+        .filter_map(|batch| acks.part_deleted_after_fault(batch));
+    let in_deleted_topic = acked
+        .filter(|batch| is_in_deleted_topic(producer.traffic, batch))
+        .map(BatchPart::whole);
+    non_empty(after_fault)
         .map(ClientProblem::DeletedAfterFault)
-        .or_else(|| acked(&is_in_deleted_topic).map(ClientProblem::TopicDeleted))
+        .or_else(|| non_empty(in_deleted_topic).map(ClientProblem::TopicDeleted))
 }
 
-/// When the first fault began that may lose the batch.
-fn first_risk(traffic: &Traffic, batch: &SentBatch) -> Option<Duration> {
+fn is_in_deleted_topic(traffic: &Traffic, batch: &SentBatch) -> bool {
+    batch.first_digest.is_none() && traffic.deleted_topics.contains(&*batch.partition.topic)
+}
+
+/// The start of the first fault that may lose the batch.
+fn first_lossy_fault_time(traffic: &Traffic, batch: &SentBatch) -> Option<Duration> {
     traffic
         .faults
         .iter()

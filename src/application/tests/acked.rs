@@ -95,50 +95,83 @@ impl Recording {
     }
 
     /// A node that has no replica of the output loses its disk.
-    fn other_disk_lost(self) -> Self {
+    fn unrelated_disk_lost(self) -> Self {
         self.fault(Fault::Disk(NodeId(2), DiskFault::Loss))
     }
 
     /// The log of the output starts again at offset 0.
-    fn only_disk_lost(mut self) -> Self {
+    fn sole_replica_lost(mut self) -> Self {
         let log = self.log("out");
         log.batches.clear();
         log.removed_below = 0;
         log.end = 0;
-        self.fault(Fault::Disk(NodeId(1), DiskFault::Loss))
+        self.fault(Fault::Disk(NodeId(1), DiskFault::Loss)).after(1)
     }
 }
 
 #[test]
 fn emptying_a_topic_does_not_hide_what_a_lost_disk_may_have_lost() {
-    let at_risk = || run().acked("a").other_disk_lost();
+    let at_risk = || run().acked("a").unrelated_disk_lost();
     at_risk().deleted_below(1).finds(&[Undecided]);
     at_risk()
         .deleted_below(1)
-        .only_disk_lost()
+        .sole_replica_lost()
         .finds(&[Undecided]);
     let overwritten = || {
         run()
             .acked("a")
-            .only_disk_lost()
+            .sole_replica_lost()
             .acked("b")
             .deleted_below(1)
     };
-    overwritten().finds(&[Lost, Undecided]);
-    overwritten()
-        .only_disk_lost()
-        .acked("c")
-        .finds(&[Lost, Undecided]);
+    overwritten().finds(&[Lost]);
+    overwritten().sole_replica_lost().acked("c").finds(&[Lost]);
 }
 
 #[test]
 fn a_lost_disk_loses_only_the_records_that_were_not_deleted_before() {
     let deleted_below = |offset| run().acked("abc").deleted_below(offset);
-    deleted_below(1).other_disk_lost().finds(&[]);
-    deleted_below(3).only_disk_lost().finds(&[]);
-    deleted_below(3).only_disk_lost().acked("d").finds(&[]);
-    let report = deleted_below(1).only_disk_lost().finds(&[Lost]);
+    deleted_below(1).unrelated_disk_lost().finds(&[]);
+    deleted_below(3).sole_replica_lost().finds(&[]);
+    deleted_below(3).sole_replica_lost().acked("d").finds(&[]);
+    let report = deleted_below(1).sole_replica_lost().finds(&[Lost]);
     assert!(report.findings[0].message.starts_with("2 records"));
+}
+
+#[test]
+fn a_large_batch_shows_the_loss_of_each_small_one_whose_offset_it_gets() {
+    let report = run()
+        .acked("a")
+        .acked("b")
+        .acked("c")
+        .deleted_below(2)
+        .sole_replica_lost()
+        .acked("xyz")
+        .deleted_below(3)
+        .finds(&[Lost]);
+    assert!(report.findings[0].message.starts_with("1 record "));
+}
+
+#[test]
+fn only_the_records_deleted_after_a_fault_are_in_doubt() {
+    let report = run()
+        .acked("abc")
+        .deleted_below(1)
+        .unrelated_disk_lost()
+        .deleted_below(3)
+        .finds(&[Undecided]);
+    assert!(report.findings[0].message.starts_with("2 records"));
+}
+
+#[test]
+fn a_batch_whose_ack_had_no_offset_is_in_doubt_after_any_later_deletion() {
+    let acked = || run().sent("a", BatchResult::Acked { offset: -1 });
+    acked().deleted_below(5).unrelated_disk_lost().finds(&[]);
+    acked()
+        .deleted_below(5)
+        .unrelated_disk_lost()
+        .deleted_below(9)
+        .finds(&[Undecided]);
 }
 
 #[test]

@@ -326,11 +326,13 @@ impl Traffic {
         self.refusals.len() >= MAX_SHOWN_REFUSALS || self.refusals.iter().any(names_topic)
     }
 
-    /// Whether a DeleteRecords request has removed records of `partition`.
-    pub fn has_deleted_records(&self, partition: &Partition) -> bool {
+    /// The highest log start offset that a DeleteRecords request has set for `partition`, or 0 if there was none.
+    pub fn deleted_below(&self, partition: &Partition) -> i64 {
         self.deleted_records
             .iter()
-            .any(|deletion| deletion.partition == *partition && deletion.log_start_offset > 0)
+            .filter(|deletion| deletion.partition == *partition)
+            .map(|deletion| deletion.log_start_offset)
+            .fold(0, i64::max)
     }
 
     /// Whether the client with this index makes manual changes. See [`is_manual_client`].

@@ -78,6 +78,10 @@ impl Harness<'_> {
         self.round_notes.last_hit_error = error;
     }
 
+    pub(crate) fn last_hit_error(&self) -> Option<Round> {
+        self.round_notes.last_hit_error
+    }
+
     pub(crate) fn note_outage(&mut self, outage: SurvivedOutage) {
         self.round_notes.outage = Some(outage);
     }

@@ -88,16 +88,26 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSeq
     if has_hit {
         return Ok(());
     }
+    Err(explain_miss(harness, errors))
+}
+
+/// Ends the test of errors that have hit no request.
+fn explain_miss(harness: &Harness<'_>, errors: &ErrorSequence) -> RoundEnd {
+    let step = errors.first().api;
     let why =
         format!("the test could not make the service send a {step} request that can get {errors}");
-    Err(if !Provocation::can_always_provoke(errors.first()) {
-        RoundEnd::not_tested(why)
-    } else if Provocation::all_for(step, harness) == [Provocation::Load] {
-        RoundEnd::missed(format!(
-            "{why}; if the service does so rarely, raise --timeout"
-        ))
-    } else {
-        RoundEnd::missed(why)
+    if !Provocation::can_always_provoke(errors.first()) {
+        return RoundEnd::not_tested(why);
+    }
+    if Provocation::all_for(step, harness) != [Provocation::Load] {
+        return RoundEnd::missed(why);
+    }
+    let advice = "if the service sends such requests rarely, raise --timeout";
+    RoundEnd::missed(match harness.last_hit_error() {
+        Some(earlier) => format!(
+            "the service has sent no {step} request that can get {errors} since {earlier}, so that earlier error may have stopped them; {advice}"
+        ),
+        None => format!("{why}; {advice}"),
     })
 }
 

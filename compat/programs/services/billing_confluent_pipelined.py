@@ -22,7 +22,9 @@ def bill_for_a_while():
     deadline = time.monotonic() + COMMIT_INTERVAL
     while time.monotonic() < deadline and (order := consumer.poll(0.1)) is not None:
         if order.error():
-            # librdkafka documents these errors as informational, because it recovers by itself.
+            if order.error().fatal():
+                raise KafkaException(order.error())
+            # librdkafka documents its other errors as informational, because it recovers by itself.
             print(order.error(), file=sys.stderr)
             continue
         producer.produce("invoices", order.value(), order.key(), on_delivery=require_ack)

@@ -20,7 +20,7 @@ use crate::CallError;
 /// The state of a group that does not exist, up to version 5 of DescribeGroups.
 const DEAD: &str = "Dead";
 /// The member epoch with which a member leaves its group (KIP-848).
-const LEAVING_EPOCH: i32 = -1;
+const LEAVE_EPOCH: i32 = -1;
 /// A member without topics has no partition to revoke, so any positive timeout will do.
 const REBALANCE_TIMEOUT_MS: i32 = 1000;
 
@@ -158,7 +158,7 @@ impl Admin {
             .with_subscribed_topic_names(Some(Vec::new()))
             .with_topic_partitions(Some(Vec::new()));
         self.check(self.call(join).await?.error_code, None)?;
-        let leave = member.with_member_epoch(LEAVING_EPOCH);
+        let leave = member.with_member_epoch(LEAVE_EPOCH);
         self.check(self.call(leave).await?.error_code, None)
     }
 

@@ -132,6 +132,8 @@ enum NetCommand {
         #[command(flatten)]
         requests: RequestArgs,
         /// Kafka's name or number of the error
+        ///
+        /// Some errors also have a form in which the request has its effect, such as NOT_LEADER_OR_FOLLOWER/executed.
         #[arg(value_name = "ERROR", value_parser = NamedError::parse, allow_negative_numbers = true)]
         error: NamedError,
         #[command(flatten)]

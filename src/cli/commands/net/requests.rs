@@ -62,10 +62,13 @@ pub(super) struct NamedError {
 impl NamedError {
     /// Parses a name or number, which a suffix may follow. Fails for an unknown error, and suggests a name.
     pub(super) fn parse(text: &str) -> Result<Self, UnknownErrorCode> {
-        let mut parts = text.splitn(2, '/');
+        let (name, suffix) = match text.split_once('/') {
+            Some((name, suffix)) => (name, Some(suffix.to_lowercase())),
+            None => (text, None),
+        };
         Ok(Self {
-            code: error_code(parts.next().unwrap_or(text))?,
-            suffix: parts.next().map(str::to_lowercase),
+            code: error_code(name)?,
+            suffix,
         })
     }
 

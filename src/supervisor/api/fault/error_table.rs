@@ -132,8 +132,8 @@ static TABLE: &[KafkaError] = &[
     row(ListOffsets, UnknownTopicOrPartition, Partition, StaleMetadata),
 
     row(OffsetForLeaderEpoch, NotLeaderOrFollower, Partition, LeaderChange),
-    row(OffsetForLeaderEpoch, UnknownLeaderEpoch, Partition, LeaderChange),
-    row(OffsetForLeaderEpoch, FencedLeaderEpoch, Partition, LeaderChange),
+    row(OffsetForLeaderEpoch, UnknownLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
+    row(OffsetForLeaderEpoch, FencedLeaderEpoch, Partition, LeaderChange).only(LeaderEpoch),
     row(OffsetForLeaderEpoch, UnknownTopicOrPartition, Partition, StaleMetadata),
 
     row(Metadata, LeaderNotAvailable, Partition, LeaderChange),
@@ -178,7 +178,8 @@ static TABLE: &[KafkaError] = &[
     row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
     row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved).executed(),
     row(OffsetCommit, CoordinatorNotAvailable, Partition, NoCoordinator),
-    row(OffsetCommit, CoordinatorNotAvailable, Partition, TooFewReplicas).executed(),
+    row(OffsetCommit, CoordinatorNotAvailable, Partition, Overload).executed(),
+    // Kafka 3 has this error. Kafka 4 returns the one above in its place.
     row(OffsetCommit, RequestTimedOut, Partition, Overload).executed(),
     row(OffsetCommit, RebalanceInProgress, Partition, Rebalance).only(MemberId),
     row(OffsetCommit, StaleMemberEpoch, Partition, NewMemberEpoch).only(MemberId),
@@ -186,6 +187,7 @@ static TABLE: &[KafkaError] = &[
 
     row(InitProducerId, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(InitProducerId, NotCoordinator, Response, CoordinatorMoved).only(TransactionalId),
+    row(InitProducerId, NotCoordinator, Response, CoordinatorMoved).only(TransactionalId).executed(),
     row(InitProducerId, CoordinatorNotAvailable, Response, TooFewReplicas).only(TransactionalId),
     row(InitProducerId, CoordinatorNotAvailable, Response, Overload).only(TransactionalId).executed(),
     row(InitProducerId, ConcurrentTransactions, Response, TransactionEnding).only(TransactionalId),
@@ -338,11 +340,11 @@ impl fmt::Display for KafkaError {
 }
 
 impl Situation {
-    /// A kind of request that clients must have sent, or else the situation cannot arise.
+    /// The situation can arise only after clients have sent this kind of request.
     pub(crate) fn required_request(self) -> Option<FaultApi> {
         match self {
             PendingOffsets => Some(TxnOffsetCommit),
-            // Each of these requests exists in only one of the two group protocols.
+            // SyncGroup shows that the group uses the classic protocol, and ConsumerGroupHeartbeat shows that of KIP-848.
             Rebalance => Some(SyncGroup),
             NewMemberEpoch => Some(ConsumerGroupHeartbeat),
             _ => None,
@@ -367,7 +369,7 @@ impl fmt::Display for Situation {
             NoCoordinator => "the coordinator is shutting down, or has no successor yet",
             Rebalance => "the group rebalances",
             NewMemberEpoch => {
-                "a rebalance of KIP-848 has raised the member's epoch, and left it its partitions"
+                "a KIP-848 group has rebalanced, and the member has kept its partitions"
             }
             MemberRemoved => "the group has removed the member",
             PendingOffsets => "an open transaction has offsets of the group",

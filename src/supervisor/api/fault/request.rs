@@ -13,7 +13,7 @@ const FETCH_WITH_TOPIC_IDS: i16 = 13;
 /// The first version of ListOffsets that can get OFFSET_NOT_AVAILABLE (KIP-207).
 const LIST_OFFSETS_WITH_NOT_AVAILABLE: i16 = 5;
 /// The first version of AddPartitionsToTxn, AddOffsetsToTxn and EndTxn that can get PRODUCER_FENCED (KIP-588).
-const WITH_PRODUCER_FENCED: i16 = 2;
+const TXN_REQUESTS_WITH_FENCED: i16 = 2;
 /// The first version of Produce that adds its partitions to the transaction (KIP-890).
 const PRODUCE_WITH_TRANSACTION_V2: i16 = 12;
 /// The timestamp with which ListOffsets asks for the log start offset.
@@ -163,7 +163,8 @@ impl RequestFeature {
     fn is_in(self, request: &RequestKind, version: i16) -> bool {
         use RequestKind::{
             AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, Fetch, FindCoordinator, InitProducerId,
-            JoinGroup, ListOffsets, OffsetCommit, OffsetFetch, Produce, TxnOffsetCommit,
+            JoinGroup, ListOffsets, OffsetCommit, OffsetFetch, OffsetForLeaderEpoch, Produce,
+            TxnOffsetCommit,
         };
         match (self, request) {
             (Self::AcksAll, Produce(produce)) => produce.acks == -1,
@@ -192,6 +193,11 @@ impl RequestFeature {
             (Self::LeaderEpoch, ListOffsets(list)) => {
                 listed_partitions(list).any(|partition| partition.current_leader_epoch >= 0)
             }
+            (Self::LeaderEpoch, OffsetForLeaderEpoch(lookup)) => lookup
+                .topics
+                .iter()
+                .flat_map(|topic| &topic.partitions)
+                .any(|partition| partition.current_leader_epoch >= 0),
             (Self::TopicNames, Fetch(_)) => version < FETCH_WITH_TOPIC_IDS,
             (Self::TopicIds, Fetch(_)) => version >= FETCH_WITH_TOPIC_IDS,
             (Self::LatestOffset, ListOffsets(list)) => {
@@ -199,9 +205,11 @@ impl RequestFeature {
                     && listed_partitions(list).all(|partition| partition.timestamp != EARLIEST)
             }
             (Self::RequireStable, OffsetFetch(fetch)) => fetch.require_stable,
-            (Self::CanBeFenced, EndTxn(end)) => end.committed && version >= WITH_PRODUCER_FENCED,
+            (Self::CanBeFenced, EndTxn(end)) => {
+                end.committed && version >= TXN_REQUESTS_WITH_FENCED
+            }
             (Self::CanBeFenced, AddPartitionsToTxn(_) | AddOffsetsToTxn(_)) => {
-                version >= WITH_PRODUCER_FENCED
+                version >= TXN_REQUESTS_WITH_FENCED
             }
             (Self::TransactionV2, Produce(produce)) => {
                 produce.transactional_id.is_some() && version >= PRODUCE_WITH_TRANSACTION_V2

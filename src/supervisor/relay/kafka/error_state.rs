@@ -18,8 +18,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The session epoch that closes a fetch session (KIP-227).
 const CLOSING_EPOCH: i32 = -1;
 
-/// Removes the member, member epoch, fetch session or producer epoch of `request`, if the error `code` says that it is
-/// gone. `node` is the address to which the client has sent the request. Fails if a node does not answer or refuses.
+/// Changes the cluster so that the error `code` is true for `request`. `node` is the address to which the client has sent
+/// the request. Fails if a node does not answer or refuses.
 pub(super) async fn apply_to_cluster(
     request: &RequestKind,
     code: i16,
@@ -41,7 +41,7 @@ pub(super) async fn apply_to_cluster(
 }
 
 async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
-    let Some(member) = GroupMember::of(request) else {
+    let Some(member) = RequestingMember::of(request) else {
         return Ok(());
     };
     coordinator(node, CoordinatorOf::Group, member.group)
@@ -51,7 +51,7 @@ async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<()
 }
 
 async fn raise_group_epoch(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {
-    let Some(member) = GroupMember::of(request) else {
+    let Some(member) = RequestingMember::of(request) else {
         return Ok(());
     };
     coordinator(node, CoordinatorOf::Group, member.group)
@@ -60,12 +60,12 @@ async fn raise_group_epoch(request: &RequestKind, node: &BrokerAddress) -> Resul
         .await
 }
 
-struct GroupMember<'a> {
+struct RequestingMember<'a> {
     group: &'a str,
     id: &'a str,
 }
 
-impl<'a> GroupMember<'a> {
+impl<'a> RequestingMember<'a> {
     /// The sender of `request`; `None` if the request names no member.
     fn of(request: &'a RequestKind) -> Option<Self> {
         let (group, id) = match request {

@@ -15,10 +15,11 @@ use crate::round::SurvivedOutage;
 
 /// The failures within this time count as one attempt, because an attempt may have several requests.
 const ATTEMPT_WINDOW: Duration = Duration::from_millis(500);
-/// A service has stopped retrying if it is silent for this long, and for longer than its back-off can have grown.
+/// The least time for which a service is assumed to pause before its next attempt.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
-/// A pause between two attempts is assumed to be at most this many times as long as the longest earlier pause.
-const BACKOFF_GROWTH: u32 = 3;
+/// The range of the factor by which a pause between two attempts is assumed to exceed the longest earlier pause.
+const MIN_BACKOFF_GROWTH: f64 = 3.0;
+const MAX_BACKOFF_GROWTH: f64 = 10.0;
 
 /// The failed attempts of a service. Times count from the first one.
 #[derive(Debug, Default)]
@@ -26,27 +27,40 @@ struct Attempts {
     count: u32,
     last: Duration,
     longest_pause: Duration,
+    /// The factor by which `longest_pause` has most recently grown.
+    growth: f64,
 }
 
 impl Attempts {
     fn note_failure(&mut self, at: Duration) {
         let pause = at.saturating_sub(self.last);
-        if self.count == 0 || pause >= ATTEMPT_WINDOW {
-            self.count += 1;
-            self.last = at;
-            self.longest_pause = self.longest_pause.max(pause);
+        if self.count > 0 && pause < ATTEMPT_WINDOW {
+            return;
         }
+        if self.count > 1 && pause > self.longest_pause {
+            self.growth = pause.div_duration_f64(self.longest_pause);
+        }
+        self.count += 1;
+        self.last = at;
+        self.longest_pause = self.longest_pause.max(pause);
     }
 
-    /// Whether the service may still make another attempt. After a single attempt, its back-off is unknown.
-    fn may_continue(&self, now: Duration, outputs: Outputs) -> bool {
-        let is_backoff_unknown = self.count == 1 && outputs == Outputs::Missing;
-        is_backoff_unknown || now < self.last + MIN_SILENCE.max(BACKOFF_GROWTH * self.longest_pause)
+    /// The time by which the next attempt comes, if the back-off grows as it has so far.
+    fn next_expected(&self) -> Duration {
+        let growth = self.growth.clamp(MIN_BACKOFF_GROWTH, MAX_BACKOFF_GROWTH);
+        self.last + self.longest_pause.mul_f64(growth)
     }
 
+    fn is_silent(&self, now: Duration) -> bool {
+        self.count > 0 && now >= self.next_expected().max(self.last + MIN_SILENCE)
+    }
+
+    /// Silence alone does not show that a service has stopped retrying, because its next pause may have any length. The
+    /// service must also have written all outputs.
     fn are_enough(&self, now: Duration, minimum: Duration, outputs: Outputs) -> bool {
-        let may_retry = self.may_continue(now, outputs) && now < MAX_OUTAGE_FACTOR * minimum;
-        now >= minimum && (self.count >= MIN_ATTEMPTS || !may_retry)
+        let has_stopped = self.count == 0 || (self.is_silent(now) && outputs == Outputs::Complete);
+        let is_at_limit = now >= MAX_OUTAGE_FACTOR * minimum;
+        now >= minimum && (self.count >= MIN_ATTEMPTS || has_stopped || is_at_limit)
     }
 }
 
@@ -80,7 +94,8 @@ pub(crate) async fn wait_for_reaction(
     while !attempts.are_enough(began.elapsed(), harness.plan().outage, outputs) {
         let allows_dead_letters = allows_dead_letters(harness);
         // A check reads the stores, so it is made only if its result matters.
-        if (allows_dead_letters || attempts.count == 1) && harness.has_all_outputs().await? {
+        let needs_check = allows_dead_letters || attempts.is_silent(began.elapsed());
+        if needs_check && harness.has_all_outputs().await? {
             outputs = Outputs::Complete;
         }
         if harness.instances().exits > exits
@@ -100,8 +115,7 @@ pub(crate) async fn wait_for_reaction(
             attempts: attempts.count,
         });
     }
-    let next_attempt = attempts.last + BACKOFF_GROWTH * attempts.longest_pause;
-    Ok(next_attempt.saturating_sub(began.elapsed()))
+    Ok(attempts.next_expected().saturating_sub(began.elapsed()))
 }
 
 /// Waits after an outage while the service may still be in its back-off, so that this time does not count as a stall.
@@ -147,14 +161,29 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_not_extended_for_a_service_that_has_stopped_retrying() {
-        assert_eq!(outage_for(0..3, Outputs::Missing), 15);
+    fn an_outage_is_not_extended_for_a_service_that_has_gone_on_without_the_write() {
+        assert_eq!(outage_for(0..3, Outputs::Complete), 15);
+        assert_eq!(outage_for(0..1, Outputs::Complete), 15);
         assert_eq!(outage_for(0..0, Outputs::Missing), 15);
     }
 
     #[test]
-    fn an_outage_waits_for_the_second_attempt_unless_the_service_has_gone_on_without_the_write() {
+    fn an_outage_outlasts_a_long_pause_while_outputs_are_missing() {
         assert_eq!(outage_for((0..100).step_by(20), Outputs::Missing), 60);
-        assert_eq!(outage_for(0..1, Outputs::Complete), 15);
+        assert_eq!(outage_for([0, 1, 6, 31].into_iter(), Outputs::Missing), 60);
+        assert_eq!(outage_for([0, 1, 2, 40].into_iter(), Outputs::Missing), 60);
+    }
+
+    #[test]
+    fn the_wait_for_the_next_attempt_follows_the_growth_of_the_backoff() {
+        let next_after = |seconds: &[u64]| {
+            let mut attempts = Attempts::default();
+            for second in seconds {
+                attempts.note_failure(Duration::from_secs(*second));
+            }
+            attempts.next_expected().as_secs()
+        };
+        assert_eq!(next_after(&[0, 2, 4]), 10);
+        assert_eq!(next_after(&[0, 1, 6, 31]), 156);
     }
 }

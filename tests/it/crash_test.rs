@@ -128,6 +128,31 @@ fn a_correct_producer_passes_a_burst() {
     assert_passes(&User::new(), COPIES_ALL, COPY_RULE, BURST_ROUNDS);
 }
 
+#[test]
+fn each_output_topic_gets_the_faults_of_produce_requests() {
+    let two_outputs = format!(
+        "{COPIES_ALL} & {}",
+        COPIES_ALL.replace("produce b", "produce c")
+    );
+    let options = [
+        "--feed=a",
+        COPY_RULE,
+        "--expect=a.id -> c.id",
+        "--only=produce-outage,retry-produce:REQUEST_TIMED_OUT",
+    ];
+    let (code, verdict) = crash_test(&User::new(), &options, &two_outputs);
+    assert_eq!(code, 0, "{verdict}");
+    let faults = verdict["data"]["faults"].to_string();
+    for error in ["NOT_ENOUGH_REPLICAS", "REQUEST_TIMED_OUT"] {
+        for topic in ["b", "c"] {
+            assert!(
+                faults.contains(&format!("{error} --topic {topic}")),
+                "{faults}"
+            );
+        }
+    }
+}
+
 /// After MESSAGE_TOO_LARGE in the sweep, `produce` sends each record alone.
 #[test]
 fn a_round_for_batches_does_not_apply_to_a_service_that_has_stopped_sending_them() {

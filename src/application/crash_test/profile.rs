@@ -15,6 +15,8 @@ pub(super) struct ServiceProfile {
     pub time_per_record: Duration,
     /// Zero until the service has committed.
     pub commit_interval: Duration,
+    /// The output topics to which the service has written in the first round, without a fault.
+    pub output_topics: Vec<String>,
     pub second_instance: SecondInstance,
     /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
     pub triggers: BTreeMap<FaultApi, Trigger>,

@@ -5,6 +5,7 @@ use std::time::Duration;
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId, KafkaError, RequestFeature, Situation};
 use tokio::time::Instant;
 
+use super::shared::for_each_output;
 use super::shared::requests::build_backlog;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -19,13 +20,21 @@ const BURST: u64 = 2000;
 /// A slow service gets as many records as it can work off in this time.
 const MAX_BURST_TIME: Duration = Duration::from_secs(20);
 
+pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
+    require_batches(harness).await?;
+    for_each_output(harness, retry_burst_of).await
+}
+
+pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
+    require_batches(harness).await?;
+    for_each_output(harness, refuse_batches_of).await
+}
+
 /// Loses the ack of the first batch while the service still sends the others. Then refuses the batches of a second burst
 /// with a retriable error, so that the client must build them again and again. Some defects show at only one of
 /// many retries.
-pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
-    require_batches(harness).await?;
-    let output = harness.checker().main_output().map(str::to_owned);
-    release_burst(harness, lost_response(STEP, output.as_deref())).await?;
+async fn retry_burst_of(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+    release_burst(harness, lost_response(STEP, output)).await?;
     harness.catch_up().await?;
 
     let error = KafkaError {
@@ -33,7 +42,7 @@ pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
         ..KafkaError::first_in(STEP, Situation::LeaderChange)
     };
     let exits = harness.instances().exits;
-    release_burst(harness, error.effect(output.as_deref(), None)).await?;
+    release_burst(harness, error.effect(output, None)).await?;
     harness
         .wait(Load::Idle, harness.plan().outage, |harness| {
             harness.instances().exits > exits
@@ -56,13 +65,10 @@ async fn release_burst(harness: &mut Harness<'_>, fault: ClientEffect) -> Outcom
 }
 
 /// Refuses each batch of several records as too large, gives the service time to commit, and kills it.
-pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
-    require_batches(harness).await?;
+async fn refuse_batches_of(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let error = KafkaError::first_in(STEP, Situation::BatchTooLarge);
     let backlog = build_backlog(harness).await?;
-    let refusals = harness
-        .hold(error.effect(harness.checker().main_output(), None))
-        .await?;
+    let refusals = harness.hold(error.effect(output, None)).await?;
     let exits = harness.instances().exits;
     harness.release(backlog).await?;
     wait_until_hit(harness, refusals).await?;

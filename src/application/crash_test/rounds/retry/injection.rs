@@ -8,14 +8,17 @@ use crate::fault::ErrorSequence;
 
 pub(super) struct Injection<'a> {
     pub errors: &'a ErrorSequence,
+    /// For errors of Produce: the topic that gets them. `None` means any topic.
+    pub output: Option<&'a str>,
     /// One for each error, once they are injected.
     faults: Vec<FaultId>,
 }
 
 impl<'a> Injection<'a> {
-    pub(super) fn new(errors: &'a ErrorSequence) -> Self {
+    pub(super) fn new(errors: &'a ErrorSequence, output: Option<&'a str>) -> Self {
         Self {
             errors,
+            output,
             faults: Vec::new(),
         }
     }

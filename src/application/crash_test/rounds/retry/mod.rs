@@ -11,7 +11,7 @@ use chronik_supervisor::{FaultApi, KafkaError, Situation};
 use self::injection::Injection;
 use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
-use super::shared::ATTEMPTS;
+use super::shared::{ATTEMPTS, for_each_output};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
@@ -35,7 +35,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, round: Round) -> Outcome {
     for single in round.with_each_error() {
         let errors = single.errors().expect("the round is for one error");
         if chosen.contains(&single) || (chosen.is_empty() && applies(harness, errors.first())) {
-            let outcome = test_errors(harness, single, &errors).await;
+            let outcome = test_errors(harness, single).await;
             worst = worst.or_worse(harness.recover_from_defects(outcome).await?);
         }
     }
@@ -69,14 +69,25 @@ fn applies(harness: &Harness<'_>, error: KafkaError) -> bool {
         && (harness.regular_output().is_some() || !error.is_only_for_producers())
 }
 
-async fn test_errors(harness: &mut Harness<'_>, single: Round, errors: &ErrorSequence) -> Outcome {
-    let step = errors.first().api;
+async fn test_errors(harness: &mut Harness<'_>, single: Round) -> Outcome {
+    if single.expect_step() != FaultApi::Produce {
+        return provoke_errors(harness, single, None).await;
+    }
+    for_each_output(harness, async |harness, output| {
+        provoke_errors(harness, single, output).await
+    })
+    .await
+}
+
+/// `output` is the topic whose produce requests get the errors.
+async fn provoke_errors(harness: &mut Harness<'_>, single: Round, output: Option<&str>) -> Outcome {
+    let errors = &single.errors().expect("the round is for one error");
     let mut has_hit = false;
-    for provocation in Provocation::all_for(step, harness) {
+    for provocation in Provocation::all_for(single.expect_step(), harness) {
         if has_hit && !provocation.runs_even_after_a_hit() {
             break;
         }
-        let mut injection = Injection::new(errors);
+        let mut injection = Injection::new(errors, output);
         let outcome = provocation.inject_and_check(harness, &mut injection).await;
         if injection.has_hit(harness) {
             has_hit = true;
@@ -121,7 +132,7 @@ async fn test_order(harness: &mut Harness<'_>) -> Outcome {
         for _ in 0..ATTEMPTS_FOR_ORDER {
             // Begin under load. After a pause, a service with a timer flushes its first record alone, and waits for the ack.
             harness.pass_time(Load::Steady, MOMENT).await?;
-            fail_first_of_queue(harness, &mut Injection::new(&errors), Some(&topic)).await?;
+            fail_first_of_queue(harness, &mut Injection::new(&errors, Some(&topic))).await?;
             harness.release_all().await?;
             harness.catch_up().await?;
         }

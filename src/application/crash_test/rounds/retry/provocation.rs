@@ -132,8 +132,7 @@ fn needs_batch(error: KafkaError) -> bool {
 async fn under_load(harness: &mut Harness<'_>, injection: &mut Injection<'_>) -> Outcome {
     let step = injection.step();
     if step == FaultApi::Produce {
-        let output = harness.checker().main_output().map(str::to_owned);
-        fail_first_of_queue(harness, injection, output.as_deref()).await?;
+        fail_first_of_queue(harness, injection).await?;
     } else {
         let inputs = harness.plan().input_topics();
         let input = inputs.first().copied().filter(|_| step == FaultApi::Fetch);
@@ -157,17 +156,16 @@ async fn under_load(harness: &mut Harness<'_>, injection: &mut Injection<'_>) ->
     Ok(())
 }
 
-/// Holds produce requests until several are queued, and then fails the first one for `topic`. The later requests can
-/// overtake its retry.
+/// Holds produce requests until several are queued, and then fails the first one for the injection's output. The later
+/// requests can overtake its retry.
 pub(super) async fn fail_first_of_queue(
     harness: &mut Harness<'_>,
     injection: &mut Injection<'_>,
-    topic: Option<&str>,
 ) -> Outcome {
     let step = FaultApi::Produce;
     let hold = hit_request(harness, step, ClientEffect::HoldRequests(step)).await?;
     harness.pass_time(Load::Steady, MOMENT).await?;
-    injection.inject(harness, topic).await?;
+    injection.inject(harness, injection.output).await?;
     harness.release(hold).await?;
     let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
     // An error for a batch gets its next chance from the burst that follows. A service may never send such a batch again.

@@ -9,8 +9,9 @@ pub(super) mod triggers;
 
 use std::time::Duration;
 
-use crate::crash_test::error::Outcome;
+use crate::crash_test::error::{Outcome, end_with, status_so_far};
 use crate::crash_test::harness::Harness;
+use crate::round::RoundStatus;
 
 /// No relay can see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
 pub(super) const ATTEMPTS: usize = 3;
@@ -29,6 +30,36 @@ pub(super) async fn repeat(
         harness.catch_up().await?;
     }
     attempt(harness).await
+}
+
+/// Aims a fault at each output topic in turn, because a service may handle errors differently for each. The topic is
+/// `None` if the service has written to no output topic of a rule. The result is "not applicable" only if it is so for
+/// all topics.
+pub(super) async fn for_each_output(
+    harness: &mut Harness<'_>,
+    test: impl AsyncFn(&mut Harness<'_>, Option<&str>) -> Outcome,
+) -> Outcome {
+    let topics = harness.profile().output_topics.clone();
+    if topics.len() < 2 {
+        let only = topics.first().map(String::as_str);
+        let topic = only.or(harness.checker().main_output()).map(str::to_owned);
+        return test(harness, topic.as_deref()).await;
+    }
+    let mut statuses = Vec::new();
+    for topic in &topics {
+        statuses.push(status_so_far(test(harness, Some(topic)).await)?);
+        harness.release_all().await?;
+        harness.catch_up().await?;
+    }
+    let applies = |status: &RoundStatus| !matches!(status, RoundStatus::NotApplicable(_));
+    if statuses.iter().any(applies) {
+        statuses.retain(applies);
+    }
+    end_with(
+        statuses
+            .into_iter()
+            .fold(RoundStatus::Passed, RoundStatus::or_worse),
+    )
 }
 
 /// An instance learns within this time that it has lost its partitions.

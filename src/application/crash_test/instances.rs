@@ -112,7 +112,13 @@ impl Instances {
                 self.has_exited_before_children |= process.has_exited_before_children();
                 self.may_have_killed_children |= process.may_have_killed_children();
                 self.exits += 1;
-                self.has_newest_exited |= index == self.running.len();
+                let was_newest = index == self.running.len();
+                self.has_newest_exited |= was_newest;
+                if !was_newest && members.is_empty() {
+                    // This instance had lost its members, and may have joined again while the newer one started. Its
+                    // member would then count as the newer one's, and block its partitions until its session ends.
+                    self.forget_members();
+                }
                 return Ok(Some(ExitedInstance { status, members }));
             }
         }

@@ -374,6 +374,11 @@ impl Resumption {
 }
 
 impl Activity {
+    /// The records that clients have produced so far.
+    pub fn produced(&self) -> u64 {
+        self.records - self.fetched
+    }
+
     /// Whether clients have sent a request for which Kafka could have returned this error.
     pub fn could_get(&self, error: KafkaError) -> bool {
         let has_feature = error

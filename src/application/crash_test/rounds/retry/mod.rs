@@ -105,8 +105,9 @@ async fn provoke_errors(harness: &mut Harness<'_>, single: Round, output: Option
 /// Ends the test of errors that have hit no request.
 fn explain_miss(harness: &Harness<'_>, errors: &ErrorSequence) -> RoundEnd {
     let step = errors.first().api;
-    let why =
-        format!("the test could not make the service send a {step} request that can get {errors}");
+    let why = format!(
+        "the test could not make the service send any {step} request that can get {errors}"
+    );
     if !Provocation::can_always_provoke(errors.first()) {
         return RoundEnd::not_tested(why);
     }

@@ -17,6 +17,12 @@ use crate::crash_test::wait_limits::MOMENT;
 
 /// Clients look for a broker or a leader that they have lost within this time.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+/// The requests that a producer sends before its first record.
+const PRODUCER_START_STEPS: [FaultApi; 3] = [
+    FaultApi::Metadata,
+    FaultApi::FindCoordinator,
+    FaultApi::InitProducerId,
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provocation {
@@ -114,10 +120,14 @@ impl Provocation {
             harness.wait_until_started().await?;
         }
         harness.catch_up().await?;
-        if !injection.has_hit(harness) && harness.has_rare_producer() {
+        let is_for_producer = PRODUCER_START_STEPS.contains(&injection.step());
+        if is_for_producer && harness.has_rare_producer() && !injection.has_hit(harness) {
             // The producer may start only for the first dead letter.
-            let has_hit = |harness: &Harness<'_>| injection.has_hit(harness);
-            wait_for_step(harness, FaultApi::Produce, Load::Steady, has_hit).await?;
+            let produced = harness.activity().produced();
+            let has_started = |harness: &Harness<'_>| {
+                injection.has_hit(harness) || harness.activity().produced() > produced
+            };
+            wait_for_step(harness, FaultApi::Produce, Load::Steady, has_started).await?;
             harness.heal_dependencies();
             harness.catch_up().await?;
         }

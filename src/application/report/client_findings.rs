@@ -159,7 +159,7 @@ impl ClientFindings<'_> {
     fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {
         let records = format_count(all.iter().map(|twice| twice.part.records).sum(), "record");
         let what = if all.iter().all(|twice| twice.part.batch.idempotent) {
-            "written twice: idempotence covers only the retries of the Kafka client, so do not send a record again yourself"
+            "written twice: the service has sent them again, and idempotence covers only the retries of the Kafka client"
         } else {
             "written twice by retries: set enable.idempotence=true"
         };

@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from applications import EXAMPLES, command
-from registries import INSTALLED, once, run
+from registries import INSTALLED, PROGRAMS, once, run
 
 CATALOG = EXAMPLES / "mistakes"
 DEFAULT_RULE = "orders -> invoices"
@@ -83,8 +83,24 @@ def crash_test(binary, mistake, side):
         assert any(re.fullmatch(mistake.round, name) for name in passed), data["text"]
 
 
+def produce_outage(binary, variant):
+    """Only the variant `correct` may pass. The others lose records in a second error path."""
+    program = command(PROGRAMS / "services/billing_dead_letters.py")
+    options = ["--json", "--expect=orders -> invoices|dead", "--only=produce-outage"]
+    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+        words = [binary, "crash-test", *options, "--", *program, variant]
+        result = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=600)
+    data = json.loads(result.stdout)["data"]
+    assert data, result.stdout + result.stderr
+    errors = [finding["kind"] for finding in data["findings"] if finding["severity"] == "error"]
+    expected = (0, []) if variant == "correct" else (1, ["missing-output"])
+    assert (result.returncode, errors) == expected, data["text"]
+
+
 def cases(binary):
     for number in range(1, int(os.environ.get("RUNS", 1)) + 1):
         for mistake in MISTAKES:
             for side in "bug", "fixed":
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
+        for variant in "correct", "ignores-dead-letter", "ignores-flush":
+            yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)

@@ -227,7 +227,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "produce-outage",
-        description: "Each produce request got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage.",
+        description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

@@ -1,0 +1,38 @@
+"""Writes an invoice for each order, or a dead letter if the invoice fails. An argument adds a mistake:
+
+ignores-dead-letter  commits an order although its dead letter has failed
+ignores-flush        commits after 3 s, although `flush` has not sent all records by then
+"""
+
+import os
+import sys
+
+from confluent_kafka import Consumer, KafkaException, Producer
+
+CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+# With ignores-flush, no send fails during the outage. So only a kill loses the records.
+DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
+FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
+
+
+def send(topic, records):
+    """Returns the records whose delivery has failed."""
+    results = []
+    for record in records:
+        producer.produce(topic, record.value(), record.key(), on_delivery=lambda *result: results.append(result))
+    producer.flush(FLUSH_TIMEOUT)
+    return [record for error, record in results if error]
+
+
+consumer = Consumer({**CLUSTER, **GROUP})
+producer = Producer({**CLUSTER, "enable.idempotence": True, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS})
+consumer.subscribe(["orders"])
+while True:
+    if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
+        if send("dead", send("invoices", orders)) and "ignores-dead-letter" not in sys.argv:
+            sys.exit("a dead letter has failed")
+        try:
+            consumer.commit(asynchronous=False)
+        except KafkaException as error:
+            print("the commit failed, so some orders may be read again:", error, file=sys.stderr)

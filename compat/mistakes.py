@@ -87,6 +87,8 @@ def produce_outage(binary, variant):
     """Only the variant `correct` may pass. The others lose records in a second error path."""
     program = command(PROGRAMS / "services/billing_dead_letters.py")
     options = ["--json", "--expect=orders -> invoices|dead", "--only=produce-outage"]
+    if variant == "ignores-shipment":
+        options.append("--expect=orders -> shipments")
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
         words = [binary, "crash-test", *options, "--", *program, variant]
         result = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=600)
@@ -102,5 +104,5 @@ def cases(binary):
         for mistake in MISTAKES:
             for side in "bug", "fixed":
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
-        for variant in "correct", "ignores-dead-letter", "ignores-flush":
+        for variant in "correct", "ignores-dead-letter", "ignores-flush", "ignores-shipment":
             yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)

@@ -2,6 +2,7 @@
 
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
+ignores-shipment     also writes a shipment for each order, and commits although that has failed
 """
 
 import os
@@ -32,6 +33,8 @@ while True:
     if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
         if send("dead", send("invoices", orders)) and "ignores-dead-letter" not in sys.argv:
             sys.exit("a dead letter has failed")
+        if "ignores-shipment" in sys.argv:
+            send("shipments", orders)
         try:
             consumer.commit(asynchronous=False)
         except KafkaException as error:

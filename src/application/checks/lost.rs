@@ -77,14 +77,14 @@ impl<'a> AcksByOffset<'a> {
             .map(|other| other.sent)
             .fold(time, Duration::min);
         let deleted_below = self
-            .deletions(batch, until)
+            .deletion_offsets(batch, until)
             .fold(offsets.start, i64::max)
             .min(offsets.end);
         Some(deleted_below..offsets.end)
     }
 
     /// The new log start offset of each deletion in the partition of `batch`, from its send until this time.
-    fn deletions(&self, batch: &SentBatch, until: Duration) -> impl Iterator<Item = i64> {
+    fn deletion_offsets(&self, batch: &SentBatch, until: Duration) -> impl Iterator<Item = i64> {
         self.traffic
             .deleted_records
             .iter()
@@ -111,7 +111,7 @@ impl<'a> AcksByOffset<'a> {
         }
         let Some(at_fault) = self.undeleted_offsets(batch, fault_time) else {
             // The ack had no offset, so any deletion may have reached the batch.
-            let deleted_until = |time| self.deletions(batch, time).max();
+            let deleted_until = |time| self.deletion_offsets(batch, time).max();
             return (deleted_until(Duration::MAX) > deleted_until(fault_time))
                 .then(|| BatchPart::whole(batch));
         };

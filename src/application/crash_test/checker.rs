@@ -154,6 +154,26 @@ impl Checker {
         batches.keys().copied().max_by_key(|topic| batches[topic])
     }
 
+    /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them.
+    pub(super) fn alternatives_to(&self, topic: &str) -> Vec<String> {
+        let batches = self.output_batches();
+        let topics_of = |rule: &Rule| -> Vec<String> {
+            rule.outputs
+                .iter()
+                .filter_map(|side| side.topic(|name| batches.contains_key(name)))
+                .map(str::to_owned)
+                .collect()
+        };
+        self.options
+            .rules
+            .iter()
+            .map(topics_of)
+            .filter(|topics| topics.iter().any(|other| other == topic))
+            .flatten()
+            .filter(|other| other != topic)
+            .collect()
+    }
+
     /// For each rule with `in order`, its output topic with the most batches.
     pub(super) fn ordered_outputs(&self) -> BTreeSet<String> {
         let batches = self.output_batches();

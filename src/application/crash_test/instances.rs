@@ -115,8 +115,8 @@ impl Instances {
                 let was_newest = index == self.running.len();
                 self.has_newest_exited |= was_newest;
                 if !was_newest && members.is_empty() {
-                    // This instance had lost its members, and may have joined again while the newer one started. Its
-                    // member would then count as the newer one's, and block its partitions until its session ends.
+                    // The test has removed this instance's members. If the instance rejoined while the newer one started,
+                    // its member counts as the newer one's, and would block its partitions until the session timeout.
                     self.forget_members();
                 }
                 return Ok(Some(ExitedInstance { status, members }));

@@ -374,8 +374,8 @@ impl Resumption {
 }
 
 impl Activity {
-    /// The records that clients have produced so far.
-    pub fn produced(&self) -> u64 {
+    /// The records that brokers have accepted so far.
+    pub fn produced_records(&self) -> u64 {
         self.records - self.fetched
     }
 

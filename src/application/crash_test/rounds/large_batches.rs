@@ -22,18 +22,18 @@ const MAX_BURST_TIME: Duration = Duration::from_secs(20);
 
 pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
-    for_each_output(harness, retry_burst_of).await
+    for_each_output(harness, retry_burst_to_topic).await
 }
 
 pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
-    for_each_output(harness, refuse_batches_of).await
+    for_each_output(harness, refuse_batches_to_topic).await
 }
 
 /// Loses the ack of the first batch while the service still sends the others. Then refuses the batches of a second burst
 /// with a retriable error, so that the client must build them again and again. Some defects show at only one of
 /// many retries.
-async fn retry_burst_of(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+async fn retry_burst_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     release_burst(harness, lost_response(STEP, output)).await?;
     harness.catch_up().await?;
 
@@ -65,7 +65,7 @@ async fn release_burst(harness: &mut Harness<'_>, fault: ClientEffect) -> Outcom
 }
 
 /// Refuses each batch of several records as too large, gives the service time to commit, and kills it.
-async fn refuse_batches_of(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+async fn refuse_batches_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let error = KafkaError::first_in(STEP, Situation::BatchTooLarge);
     let backlog = build_backlog(harness).await?;
     let refusals = harness.hold(error.effect(output, None)).await?;

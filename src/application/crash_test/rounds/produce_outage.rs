@@ -1,13 +1,15 @@
-//! `produce-outage`: the writes to Kafka keep failing with a retriable error until the service reacts. If it reacts with
-//! a dead letter, a second outage also fails the write of that dead letter.
+//! `produce-outage`: the writes to an output topic keep failing with a retriable error until the service reacts.
+//!
+//! Two reactions get a second outage. If the service has written a dead letter, the writes of dead letters fail too. If it
+//! has committed inputs whose outputs were still failing, it is killed at that point.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::SentBatch;
 use chronik_supervisor::{FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_output;
+use super::shared::messages::batch_timeout;
 use super::shared::outage::{wait_for_reaction, wait_out_backoff};
 use super::shared::requests::{feed_until_hit, missed};
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -19,50 +21,67 @@ use crate::finding::FindingKind;
 const STEP: FaultApi = FaultApi::Produce;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_output(harness, async |harness, output| {
-        let before = dead_letter_batches(harness);
-        fail_output(harness, output).await?;
-        harness.catch_up().await?;
-        if harness.has_regular_step(STEP) && dead_letter_batches(harness) != before {
-            fail_output_and_dead_letters(harness, output).await?;
-        }
-        Ok(())
-    })
-    .await
+    for_each_output(harness, test_output).await
 }
 
-async fn fail_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+    let backoff = fail_until_reaction(harness, output).await?;
+    let has_dead_letters = harness.has_regular_step(STEP) && harness.has_all_outputs().await?;
+    let has_committed_early =
+        harness.has_committed() && harness.check().await?.has(FindingKind::MissingOutput);
+    // The service must first recover by itself, because a restart would hide a stall.
+    heal(harness, backoff).await?;
+
+    if has_committed_early {
+        fail_until_reaction(harness, output).await?;
+        return harness.kill_and_restart().await;
+    }
+    match output {
+        Some(output) if has_dead_letters => fail_with_dead_letters(harness, output).await,
+        _ => Ok(()),
+    }
+}
+
+/// Leaves the fault in place. Returns how long the service may still sleep before its next attempt.
+async fn fail_until_reaction(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome<Duration> {
     let before = failures(harness);
     let outage = fail_topic(harness, output).await?;
+    let mut has_hit = false;
     if harness.has_regular_step(STEP) {
-        feed_each_kind(harness)?;
-    } else if !feed_until_hit(harness, STEP, outage, Load::Steady).await? {
+        feed_each_partition_and_sample(harness)?;
+        let within = batch_timeout(harness);
+        has_hit = harness
+            .wait(Load::Idle, within, |harness| failures(harness) > before)
+            .await?;
+    }
+    if !has_hit && !feed_until_hit(harness, STEP, outage, Load::Steady).await? {
         return Err(missed(STEP));
     }
-    end_after_reaction(harness, before).await?;
-    if failures(harness) == before {
-        return Err(missed(STEP));
-    }
-    Ok(())
+    wait_for_reaction(harness, failures, before).await
 }
 
-/// The time of the outage counts from the first dead letter, so that this write fails for as long as any other.
-async fn fail_output_and_dead_letters(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    let topics: Vec<_> = dead_letter_batches(harness).into_keys().collect();
-    let failures_before = failures(harness);
-    fail_topic(harness, output).await?;
+/// Fails the writes to `output` and to its dead-letter topics. The outage is timed from the first dead letter, so that
+/// dead letters also fail for the full `--outage`.
+async fn fail_with_dead_letters(harness: &mut Harness<'_>, output: &str) -> Outcome {
+    let topics = harness.checker().alternatives_to(output);
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let before = failures(harness);
+    fail_topic(harness, Some(output)).await?;
     for topic in &topics {
         fail_topic(harness, Some(topic)).await?;
     }
     let began = harness.environment().traffic().await?.now;
-    feed_each_kind(harness)?;
+    feed_each_partition_and_sample(harness)?;
     wait_for_batch(harness, &topics, began).await?;
-    end_after_reaction(harness, failures_before).await
+    let backoff = wait_for_reaction(harness, failures, before).await?;
+    heal(harness, backoff).await
 }
 
 /// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording.
 async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Duration) -> Outcome {
-    let deadline = since + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
+    let deadline = since + batch_timeout(harness) + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
     let is_awaited = |batch: &SentBatch| {
         batch.sent >= since && topics.iter().any(|topic| **topic == *batch.partition.topic)
     };
@@ -87,32 +106,17 @@ async fn fail_topic(harness: &Harness<'_>, topic: Option<&str>) -> Outcome<Fault
     harness.hold(error.effect(topic, None)).await
 }
 
-fn feed_each_kind(harness: &mut Harness<'_>) -> Outcome {
+fn feed_each_partition_and_sample(harness: &mut Harness<'_>) -> Outcome {
     harness.feed(Input::OnePerPartition)?;
     harness.feed(Input::Records(harness.feed_state().sample_count()))
 }
 
-async fn end_after_reaction(harness: &mut Harness<'_>, failures_before: u64) -> Outcome {
-    let backoff = wait_for_reaction(harness, failures, failures_before).await?;
-    if harness.check().await?.has(FindingKind::MissingOutput) {
-        // The service has committed inputs whose outputs still fail. It may keep those outputs only in its memory.
-        return harness.kill_and_restart().await;
-    }
+async fn heal(harness: &mut Harness<'_>, backoff: Duration) -> Outcome {
     harness.release_all().await?;
-    wait_out_backoff(harness, backoff).await
+    wait_out_backoff(harness, backoff).await?;
+    harness.catch_up().await
 }
 
 fn failures(harness: &Harness<'_>) -> u64 {
     harness.activity().errors.get(&STEP).copied().unwrap_or(0)
-}
-
-/// The number of batches, acked or not, for each output topic to which the service writes only under a fault.
-fn dead_letter_batches(harness: &Harness<'_>) -> BTreeMap<String, usize> {
-    harness
-        .checker()
-        .output_batches()
-        .into_iter()
-        .map(|(topic, batches)| (topic.to_owned(), batches))
-        .filter(|(topic, _)| !harness.profile().output_topics.contains(topic))
-        .collect()
 }

@@ -227,7 +227,8 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "produce-outage",
-        description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage.",
+        description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage. \
+            A second outage also failed the dead letters, or killed a service that had committed.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

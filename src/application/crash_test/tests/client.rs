@@ -216,6 +216,7 @@ impl ModelClient {
                 records: fetched.len() as u64,
                 at: state.now(),
             };
+            state.activity.records += range.records;
             state.activity.fetched += range.records;
             state.traffic.fetches.push(range);
         }
@@ -273,6 +274,7 @@ impl ModelClient {
             ended: state.now(),
             result: BatchResult::Acked { offset: base },
         };
+        state.activity.records += u64::from(batch.records);
         state.traffic.batches.push(batch);
         Ok(())
     }

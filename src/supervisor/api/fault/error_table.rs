@@ -179,7 +179,7 @@ static TABLE: &[KafkaError] = &[
     row(OffsetCommit, NotCoordinator, Partition, CoordinatorMoved).executed(),
     row(OffsetCommit, CoordinatorNotAvailable, Partition, NoCoordinator),
     row(OffsetCommit, CoordinatorNotAvailable, Partition, Overload).executed(),
-    // Kafka 3 has this error. Kafka 4 returns the one above in its place.
+    // Kafka 3 returns REQUEST_TIMED_OUT here. Kafka 4 returns COORDINATOR_NOT_AVAILABLE instead.
     row(OffsetCommit, RequestTimedOut, Partition, Overload).executed(),
     row(OffsetCommit, RebalanceInProgress, Partition, Rebalance).only(MemberId),
     row(OffsetCommit, StaleMemberEpoch, Partition, NewMemberEpoch).only(MemberId),

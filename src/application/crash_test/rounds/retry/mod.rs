@@ -9,7 +9,7 @@ mod provocation;
 use chronik_supervisor::{FaultApi, KafkaError, Situation};
 
 use self::injection::Injection;
-use self::provocation::{Provocation, change_leader, fail_first_of_queue};
+use self::provocation::{Provocation, change_leader, fail_first_of_queue, needs_batch};
 use super::Round;
 use super::shared::{ATTEMPTS, for_each_output};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
@@ -70,11 +70,15 @@ fn applies(harness: &Harness<'_>, error: KafkaError) -> bool {
 }
 
 async fn test_errors(harness: &mut Harness<'_>, single: Round) -> Outcome {
-    if single.expect_step() != FaultApi::Produce {
-        return provoke_errors(harness, single, None).await;
+    let first = single.errors().expect("the round is for one error").first();
+    // Not every topic gets batches of several records. `batch-too-large` finds those that do.
+    if first.api != FaultApi::Produce || needs_batch(first) {
+        let output = harness.checker().main_output().map(str::to_owned);
+        return provoke_errors(harness, single, output.as_deref()).await;
     }
     for_each_output(harness, async |harness, output| {
-        provoke_errors(harness, single, output).await
+        let outcome = provoke_errors(harness, single, output).await;
+        end_with(harness.recover_from_defects(outcome).await?)
     })
     .await
 }
@@ -99,11 +103,11 @@ async fn provoke_errors(harness: &mut Harness<'_>, single: Round, output: Option
     if has_hit {
         return Ok(());
     }
-    Err(explain_miss(harness, errors))
+    Err(explain_miss(harness, single, errors))
 }
 
 /// Ends the test of errors that have hit no request.
-fn explain_miss(harness: &Harness<'_>, errors: &ErrorSequence) -> RoundEnd {
+fn explain_miss(harness: &Harness<'_>, single: Round, errors: &ErrorSequence) -> RoundEnd {
     let step = errors.first().api;
     let why = format!(
         "the test could not make the service send any {step} request that can get {errors}"
@@ -115,7 +119,8 @@ fn explain_miss(harness: &Harness<'_>, errors: &ErrorSequence) -> RoundEnd {
         return RoundEnd::missed(why);
     }
     let advice = "if the service sends such requests rarely, raise --timeout";
-    RoundEnd::missed(match harness.last_hit_error() {
+    let earlier = harness.last_hit_error().filter(|error| *error != single);
+    RoundEnd::missed(match earlier {
         Some(earlier) => format!(
             "the service has sent no {step} request that can get {errors} since {earlier}, so that earlier error may have stopped them; {advice}"
         ),

@@ -123,9 +123,9 @@ impl Provocation {
         let is_for_producer = PRODUCER_START_STEPS.contains(&injection.step());
         if is_for_producer && harness.has_rare_producer() && !injection.has_hit(harness) {
             // The producer may start only for the first dead letter.
-            let produced = harness.activity().produced();
+            let produced = harness.activity().produced_records();
             let has_started = |harness: &Harness<'_>| {
-                injection.has_hit(harness) || harness.activity().produced() > produced
+                injection.has_hit(harness) || harness.activity().produced_records() > produced
             };
             wait_for_step(harness, FaultApi::Produce, Load::Steady, has_started).await?;
             harness.heal_dependencies();
@@ -135,7 +135,7 @@ impl Provocation {
     }
 }
 
-fn needs_batch(error: KafkaError) -> bool {
+pub(super) fn needs_batch(error: KafkaError) -> bool {
     error.only == Some(RequestFeature::SeveralRecords)
 }
 

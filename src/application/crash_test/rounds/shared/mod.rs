@@ -47,7 +47,11 @@ pub(super) async fn for_each_output(
     }
     let mut statuses = Vec::new();
     for topic in &topics {
-        statuses.push(status_so_far(test(harness, Some(topic)).await)?);
+        let is_main = harness.checker().main_output() == Some(topic);
+        statuses.push(match status_so_far(test(harness, Some(topic)).await)? {
+            RoundStatus::Missed(why) if !is_main => leave_out(harness, topic, &why),
+            status => status,
+        });
         harness.release_all().await?;
         harness.catch_up().await?;
     }
@@ -60,6 +64,15 @@ pub(super) async fn for_each_output(
             .into_iter()
             .fold(RoundStatus::Passed, RoundStatus::or_worse),
     )
+}
+
+/// Gives up on a topic that a fault has missed. A correct service may write to it only rarely, or only after its start.
+fn leave_out(harness: &mut Harness<'_>, topic: &str, why: &str) -> RoundStatus {
+    let topics = &mut harness.profile_mut().output_topics;
+    topics.retain(|other| other != topic);
+    RoundStatus::NotTested(format!(
+        "this round and the later ones leave out the topic {topic}, because {why}"
+    ))
 }
 
 /// An instance learns within this time that it has lost its partitions.

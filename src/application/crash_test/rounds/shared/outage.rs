@@ -17,7 +17,8 @@ use crate::round::SurvivedOutage;
 const ATTEMPT_WINDOW: Duration = Duration::from_millis(500);
 /// The least time for which a service is assumed to pause before its next attempt.
 const MIN_SILENCE: Duration = Duration::from_secs(5);
-/// The range of the factor by which a pause between two attempts is assumed to exceed the longest earlier pause.
+/// The next pause is assumed to be 3 to 10 times the longest pause so far. Three covers a doubling with jitter, and ten
+/// keeps one late attempt from causing a very long wait.
 const MIN_BACKOFF_GROWTH: f64 = 3.0;
 const MAX_BACKOFF_GROWTH: f64 = 10.0;
 

@@ -79,14 +79,14 @@ pub(crate) async fn wait_for_step(
     is_hit: impl Fn(&Harness<'_>) -> bool,
 ) -> Outcome<bool> {
     if let Some(trigger) = harness.profile().triggers.get(&step).copied() {
-        let produced = harness.activity().produced();
+        let produced = harness.activity().produced_records();
         provoke(harness, trigger).await?;
         let within =
             OUTAGES_PER_TRIGGER * harness.plan().outage + 2 * harness.profile().commit_interval;
         if harness.wait(load, within, &is_hit).await? {
             return Ok(true);
         }
-        if harness.activity().produced() > produced {
+        if harness.activity().produced_records() > produced {
             // The trigger works, but the requests were not those that the caller waits for.
             return Ok(false);
         }

@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use chronik_supervisor::traffic::Partition;
+use chronik_supervisor::traffic::{Partition, Resumption};
 
 use super::matching::{Matching, Occurrence, RecordId};
 use super::problem::{Doubt, RuleProblem};
@@ -60,6 +60,38 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     }
     problems.extend(non_empty(in_transaction).map(RuleProblem::InOpenTransaction));
     problems
+}
+
+/// Reports only the losses that no manual change can explain: a consumer has taken an error of OffsetFetch for "no offset",
+/// has begun after these inputs, and has committed past them. No other client has fetched them.
+pub(super) fn check_skipped_after_error<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
+    if matching.rule.amount.is_some() || doubt(matching).is_some() {
+        return Vec::new();
+    }
+    let traffic = matching.times.traffic;
+    let is_committed = |jump: &Resumption| {
+        traffic.commits.iter().any(|commit| {
+            commit.client == jump.client
+                && commit.partition == jump.partition
+                && commit.at > jump.at
+                && commit.offset >= jump.position
+        })
+    };
+    let jumps: Vec<_> = traffic
+        .resumptions
+        .iter()
+        .filter(|jump| jump.follows_error && jump.has_jumped() && is_committed(jump))
+        .collect();
+    let is_skipped = |input: &Occurrence<'_>| {
+        jumps.iter().any(|jump| {
+            input.partition == Some(&jump.partition)
+                && (jump.committed..jump.position).contains(&input.offset)
+        })
+    };
+    let lost = unmatched(matching)
+        .filter(is_skipped)
+        .filter(|input| matching.times.fetches(*input).next().is_none());
+    losses(matching, lost.collect())
 }
 
 /// For each partition at which a group has resumed before any recorded commit: the offset that the group had then. An

@@ -95,7 +95,9 @@ pub(crate) fn check_clients(recording: &Recording) -> impl Iterator<Item = Check
 /// repeated or reordered outputs.
 pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if manual_changes::find(matching).is_some() {
-        return vec![RuleProblem::Undecided(Doubt::ManualChange)];
+        let mut problems = missing_output::check_skipped_after_error(matching);
+        problems.push(RuleProblem::Undecided(Doubt::ManualChange));
+        return problems;
     }
     if matching.rule.amount.is_some() {
         return Vec::from_iter(amount::check(matching));

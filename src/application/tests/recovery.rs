@@ -92,6 +92,31 @@ fn a_jump_is_an_error_only_after_a_failed_offset_fetch_of_a_group_that_resumes_o
 }
 
 #[test]
+fn a_reset_of_the_group_does_not_excuse_the_inputs_that_a_consumer_skips_after_an_error() {
+    let after_reset = || {
+        let reset = ManualChange::ResetGroup("billing".into());
+        run()
+            .expect("in -> out")
+            .stored("in", "abc")
+            .with(|run| run.traffic.manual_changes = [reset].into())
+    };
+    let conclusion = |run: Run| run.report().conclusion();
+    let skipped = || after_reset().resumed_after_error(2).fetched(2, 3);
+    assert_eq!(
+        conclusion(skipped().acked("c").committed(3)),
+        Conclusion::Fail
+    );
+    // A restart would still process the input.
+    assert_eq!(conclusion(skipped().acked("c")), Conclusion::Unknown);
+    // Only the reset has made the group skip `a`.
+    let resumed = after_reset().resumed(1).fetched(1, 3);
+    assert_eq!(
+        conclusion(resumed.acked("bc").committed(3)),
+        Conclusion::Unknown
+    );
+}
+
+#[test]
 fn a_consumer_that_keeps_its_offsets_itself_may_resume_anywhere() {
     up_to_date()
         .resumed(0)

@@ -9,10 +9,14 @@ use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+use super::AT_LEAST_ONCE;
+use super::cluster::POLL;
 use super::service::{ModelService, ServiceInstance};
 use crate::crash_test::CrashTestError;
+use crate::crash_test::instances::{Age, Instances};
 use crate::crash_test::launcher::{Launcher, Process};
 
 struct ModelProcess {
@@ -70,5 +74,23 @@ fn exit_status(ended: Result<(), tokio::task::JoinError>) -> ExitStatus {
         Ok(()) => ExitStatus::default(),
         Err(error) if error.is_cancelled() => ExitStatus::from_raw(Signal::SIGKILL as i32),
         Err(panic) => panic!("the model service has panicked: {panic}"),
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_newer_instance_keeps_its_members_only_if_those_of_the_exited_one_are_known() {
+    let service = AT_LEAST_ONCE.service();
+    for older_member in [Some("older".to_owned()), None] {
+        let mut instances = Instances::default();
+        instances.add(service.start(1).await.unwrap());
+        instances.assign_to_newest(older_member.clone());
+        instances.add(service.start(2).await.unwrap());
+        instances.assign_to_newest(["newer".to_owned()]);
+
+        instances.signal(Age::Older, Signal::SIGKILL).await.unwrap();
+        while instances.take_exited().await.unwrap().is_none() {
+            sleep(POLL).await;
+        }
+        assert_eq!(instances.has_member("newer"), older_member.is_some());
     }
 }

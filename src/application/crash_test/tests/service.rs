@@ -76,6 +76,8 @@ pub(super) struct ServiceInstance {
     positions: Option<Positions>,
     batch: Vec<Fetched>,
     flushed: Instant,
+    /// As in Spring Kafka, the producer of dead letters starts when the first one is due.
+    has_dead_letter_producer: bool,
 }
 
 impl ServiceInstance {
@@ -100,6 +102,7 @@ impl ServiceInstance {
             positions: None,
             batch: Vec::new(),
             flushed: Instant::now(),
+            has_dead_letter_producer: false,
         }
     }
 
@@ -293,7 +296,11 @@ impl ServiceInstance {
         }
     }
 
-    async fn write_dead_letters(&self, batch: &[Fetched]) -> Result<(), Failure> {
+    async fn write_dead_letters(&mut self, batch: &[Fetched]) -> Result<(), Failure> {
+        if !self.has_dead_letter_producer {
+            self.client.call_each(&[FaultApi::InitProducerId]).await?;
+            self.has_dead_letter_producer = true;
+        }
         if self.has(Mistake::CommitsBeforeDeadLetter) {
             self.commit().await?;
         }

@@ -6,6 +6,7 @@ use chronik_supervisor::{ClientEffect, FaultApi, FaultId, KafkaError, RequestFea
 use tokio::time::Instant;
 
 use super::shared::for_each_output;
+use super::shared::outage::wait_for_exit_or_outage;
 use super::shared::requests::build_backlog;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -43,12 +44,7 @@ async fn retry_burst_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -
     };
     let exits = harness.instances().exits;
     release_burst(harness, error.effect(output, None)).await?;
-    harness
-        .wait(Load::Idle, harness.plan().outage, |harness| {
-            harness.instances().exits > exits
-        })
-        .await
-        .map(drop)
+    wait_for_exit_or_outage(harness, exits).await
 }
 
 /// Lets the service fetch a burst at once, and returns when `fault` has hit its outputs.

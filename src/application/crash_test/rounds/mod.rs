@@ -7,6 +7,7 @@ mod aborted_input;
 mod bad_input;
 mod broker_kill;
 mod dependency_outage;
+mod end_txn_outage;
 mod evidence;
 mod failed_write;
 mod frozen_instance;

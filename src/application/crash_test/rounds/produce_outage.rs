@@ -1,11 +1,11 @@
 //! `produce-outage`: the writes to an output topic keep failing with a retriable error until the service reacts.
 //!
-//! Two reactions get a second outage. If the service has written a dead letter, the writes of dead letters fail too. If it
-//! has committed inputs whose outputs were still failing, it is killed at that point.
+//! Two reactions get a further outage. If the service has written dead letters, the writes of those fail too. If it has
+//! committed inputs whose outputs were still failing, it is killed at that point.
 
 use std::time::Duration;
 
-use chronik_supervisor::traffic::SentBatch;
+use chronik_supervisor::traffic::Traffic;
 use chronik_supervisor::{FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_output;
@@ -24,28 +24,62 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_output(harness, test_output).await
 }
 
-async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    let backoff = fail_until_reaction(harness, output).await?;
-    let has_dead_letters = harness.has_regular_step(STEP) && harness.has_all_outputs().await?;
-    let has_committed_early =
-        harness.has_committed() && harness.check().await?.has(FindingKind::MissingOutput);
-    // The service must first recover by itself, because a restart would hide a stall.
-    heal(harness, backoff).await?;
+/// The topics whose writes fail.
+struct FailingTopics<'a> {
+    /// `None` means any topic.
+    output: Option<&'a str>,
+    /// For each earlier outage, the topics to which the service has turned instead.
+    dead_letters: Vec<Vec<String>>,
+}
 
-    if has_committed_early {
-        fail_until_reaction(harness, output).await?;
-        return harness.kill_and_restart().await;
-    }
-    match output {
-        Some(output) if has_dead_letters => fail_with_dead_letters(harness, output).await,
-        _ => Ok(()),
+async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+    let mut failing = FailingTopics {
+        output,
+        dead_letters: Vec::new(),
+    };
+    loop {
+        let began = harness.environment().traffic().await?.now;
+        let backoff = fail_until_reaction(harness, &failing).await?;
+        let dead_letters = new_dead_letter_topics(harness, &failing, began).await?;
+        let has_committed_early =
+            harness.has_committed() && harness.check().await?.has(FindingKind::MissingOutput);
+        // The service must first recover by itself, because a restart would hide a stall.
+        heal(harness, backoff).await?;
+
+        if has_committed_early {
+            fail_until_reaction(harness, &failing).await?;
+            return harness.kill_and_restart().await;
+        }
+        if dead_letters.is_empty() {
+            return Ok(());
+        }
+        failing.dead_letters.push(dead_letters);
     }
 }
 
-/// Leaves the fault in place. Returns how long the service may still sleep before its next attempt.
-async fn fail_until_reaction(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome<Duration> {
+/// Leaves the faults in place. Returns how long the service may still sleep before its next attempt.
+async fn fail_until_reaction(
+    harness: &mut Harness<'_>,
+    failing: &FailingTopics<'_>,
+) -> Outcome<Duration> {
     let before = failures(harness);
-    let outage = fail_topic(harness, output).await?;
+    let began = harness.environment().traffic().await?.now;
+    let outage = fail_topic(harness, failing.output).await?;
+    for topic in failing.dead_letters.iter().flatten() {
+        fail_topic(harness, Some(topic)).await?;
+    }
+    if let Some(last_resort) = failing.dead_letters.last() {
+        // The outage is timed from the first dead letter, so that dead letters also fail for the full `--outage`.
+        feed_each_partition_and_sample(harness)?;
+        wait_for_batch(harness, last_resort, began).await?;
+    } else {
+        feed_until_failure(harness, outage, before).await?;
+    }
+    wait_for_reaction(harness, failures, before).await
+}
+
+/// `before` is the number of failures from before the outage.
+async fn feed_until_failure(harness: &mut Harness<'_>, outage: FaultId, before: u64) -> Outcome {
     let mut has_hit = false;
     if harness.has_regular_step(STEP) {
         feed_each_partition_and_sample(harness)?;
@@ -57,43 +91,47 @@ async fn fail_until_reaction(harness: &mut Harness<'_>, output: Option<&str>) ->
     if !has_hit && !feed_until_hit(harness, STEP, outage, Load::Steady).await? {
         return Err(missed(STEP));
     }
-    wait_for_reaction(harness, failures, before).await
+    Ok(())
 }
 
-/// Fails the writes to `output` and to its dead-letter topics. The outage is timed from the first dead letter, so that
-/// dead letters also fail for the full `--outage`.
-async fn fail_with_dead_letters(harness: &mut Harness<'_>, output: &str) -> Outcome {
-    let topics = harness.checker().alternatives_to(output);
-    if topics.is_empty() {
-        return Ok(());
+/// The topics that have taken the place of the failing ones after the time `since` of the recording.
+async fn new_dead_letter_topics(
+    harness: &mut Harness<'_>,
+    failing: &FailingTopics<'_>,
+    since: Duration,
+) -> Outcome<Vec<String>> {
+    let Some(output) = failing.output else {
+        return Ok(Vec::new());
+    };
+    if !harness.has_regular_step(STEP) || !harness.has_all_outputs().await? {
+        return Ok(Vec::new());
     }
-    let before = failures(harness);
-    fail_topic(harness, Some(output)).await?;
-    for topic in &topics {
-        fail_topic(harness, Some(topic)).await?;
-    }
-    let began = harness.environment().traffic().await?.now;
-    feed_each_partition_and_sample(harness)?;
-    wait_for_batch(harness, &topics, began).await?;
-    let backoff = wait_for_reaction(harness, failures, before).await?;
-    heal(harness, backoff).await
+    let traffic = harness.environment().traffic().await?;
+    let failed = failing.dead_letters.concat();
+    let mut topics = harness.checker().alternatives_to(output);
+    topics.retain(|topic| !failed.contains(topic) && has_batch(&traffic, topic, since));
+    Ok(topics)
+}
+
+fn has_batch(traffic: &Traffic, topic: &str, since: Duration) -> bool {
+    traffic
+        .batches
+        .iter()
+        .any(|batch| batch.sent >= since && *batch.partition.topic == *topic)
 }
 
 /// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording.
 async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Duration) -> Outcome {
     let deadline = since + batch_timeout(harness) + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
-    let is_awaited = |batch: &SentBatch| {
-        batch.sent >= since && topics.iter().any(|topic| **topic == *batch.partition.topic)
-    };
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
         let traffic = harness.environment().traffic().await?;
-        if traffic.batches.iter().any(is_awaited) {
+        if topics.iter().any(|topic| has_batch(&traffic, topic, since)) {
             return Ok(());
         }
         if traffic.now > deadline {
             return Err(RoundEnd::missed(
-                "the service wrote a dead letter in the first outage, but none in the second",
+                "the service wrote a dead letter in one outage, but none in the next",
             ));
         }
     }

@@ -9,9 +9,9 @@ use super::Precondition::{
 use super::RoundFunction::{AtEachStep, Once, Sweep};
 use super::{
     Evidence, RoundKind, Selection, aborted_input, bad_input, broker_kill, dependency_outage,
-    failed_write, frozen_instance, kill_after, kill_after_write, kill_before, kill_before_write,
-    large_batches, lost_response, lost_write_response, no_fault, no_offsets, produce_outage,
-    refused_commit, retention, second_instance, sigterm, write_error,
+    end_txn_outage, failed_write, frozen_instance, kill_after, kill_after_write, kill_before,
+    kill_before_write, large_batches, lost_response, lost_write_response, no_fault, no_offsets,
+    produce_outage, refused_commit, retention, second_instance, sigterm, write_error,
 };
 use crate::crash_test::feed::BadInput;
 use crate::crash_test::profile::Trigger;
@@ -228,13 +228,24 @@ pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "produce-outage",
         description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage. \
-            A second outage also failed the dead letters, or killed a service that had committed.",
+            A further outage also failed the dead letters, or killed a service that had committed.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,
         seconds: 16,
         trigger: None,
         run: Once(|harness| Box::pin(produce_outage::run(harness))),
+    },
+    RoundKind {
+        name: "end-txn-outage",
+        description: "The commit of a transaction got a retriable error, until the service exited or had retried for the time of --outage. \
+            In the first outage the broker had committed the transaction, and in the second it had not.",
+        needs: &[Step(EndTxn)],
+        selection: Selection::Default,
+        evidence: Evidence::RequestFailed,
+        seconds: 32,
+        trigger: None,
+        run: Once(|harness| Box::pin(end_txn_outage::run(harness))),
     },
     RoundKind {
         name: "batch-too-large",

@@ -35,6 +35,8 @@ pub(super) enum Mistake {
     EmptiesStoreAtStart,
     /// It skips a batch after this many failed attempts to write it, with a second between them.
     GivesUpAfter(u32),
+    /// It takes a transaction for committed after this many failed attempts to end it, with a second between them.
+    AssumesCommitAfter(u32),
     /// It does nothing while this node is down.
     WaitsForNode(NodeId),
     /// It goes on writing while this node is down, but commits nothing.

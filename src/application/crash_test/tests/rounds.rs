@@ -53,6 +53,7 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("dependency-outage", SINK.with(GivesUpAfter(10))),
         ("write-error", SINK.with(GivesUpAfter(10))),
         ("produce-outage", AT_LEAST_ONCE.with(GivesUpAfter(10))),
+        ("end-txn-outage", EXACTLY_ONCE.with(AssumesCommitAfter(10))),
         ("batch-too-large", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("burst", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("refused-commit", SINK.with(RepeatsRefusedCommit)),

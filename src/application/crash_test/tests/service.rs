@@ -424,7 +424,18 @@ impl ServiceInstance {
             self.end_transaction(state, BatchState::Committed);
             Ok(())
         };
-        self.client.call(FaultApi::EndTxn, None, commit).await
+        let end = async || self.client.call(FaultApi::EndTxn, None, commit).await;
+        let Some(Mistake::AssumesCommitAfter(attempts)) = self.service.mistake else {
+            return end().await;
+        };
+        for _ in 0..attempts {
+            if end().await.is_ok() {
+                return Ok(());
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        self.abort_transaction();
+        Ok(())
     }
 
     fn abort_transaction(&self) {

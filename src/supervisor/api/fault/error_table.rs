@@ -33,8 +33,9 @@ use super::request::FaultApi::{
     OffsetCommit, OffsetFetch, OffsetForLeaderEpoch, Produce, SyncGroup, TxnOffsetCommit,
 };
 use super::request::RequestFeature::{
-    self, AcksAll, CanBeFenced, FetchSession, GroupKey, LatestOffset, LeaderEpoch, MemberId,
-    RequireStable, SeveralRecords, TopicIds, TopicNames, TransactionV2, TransactionalId,
+    self, AcksAll, FetchSession, GroupKey, KnowsProducerFenced, LatestOffset, LeaderEpoch,
+    MemberId, PredatesProducerFenced, RequireStable, SeveralRecords, TopicIds, TopicNames,
+    TransactionV2, TransactionalId,
 };
 
 /// An error as a relay injects it.
@@ -198,7 +199,8 @@ static TABLE: &[KafkaError] = &[
     row(AddPartitionsToTxn, CoordinatorNotAvailable, Partition, TooFewReplicas),
     row(AddPartitionsToTxn, CoordinatorNotAvailable, Partition, Overload).executed(),
     row(AddPartitionsToTxn, ConcurrentTransactions, Partition, TransactionEnding),
-    row(AddPartitionsToTxn, ProducerFenced, Partition, ProducerReplaced).only(CanBeFenced),
+    row(AddPartitionsToTxn, ProducerFenced, Partition, ProducerReplaced).only(KnowsProducerFenced),
+    row(AddPartitionsToTxn, InvalidProducerEpoch, Partition, ProducerReplaced).only(PredatesProducerFenced),
 
     row(AddOffsetsToTxn, CoordinatorLoadInProgress, Response, CoordinatorLoads),
     row(AddOffsetsToTxn, NotCoordinator, Response, CoordinatorMoved),
@@ -206,7 +208,8 @@ static TABLE: &[KafkaError] = &[
     row(AddOffsetsToTxn, CoordinatorNotAvailable, Response, TooFewReplicas),
     row(AddOffsetsToTxn, CoordinatorNotAvailable, Response, Overload).executed(),
     row(AddOffsetsToTxn, ConcurrentTransactions, Response, TransactionEnding),
-    row(AddOffsetsToTxn, ProducerFenced, Response, ProducerReplaced).only(CanBeFenced),
+    row(AddOffsetsToTxn, ProducerFenced, Response, ProducerReplaced).only(KnowsProducerFenced),
+    row(AddOffsetsToTxn, InvalidProducerEpoch, Response, ProducerReplaced).only(PredatesProducerFenced),
 
     row(TxnOffsetCommit, CoordinatorLoadInProgress, Partition, CoordinatorLoads),
     row(TxnOffsetCommit, NotCoordinator, Partition, CoordinatorMoved),
@@ -223,7 +226,8 @@ static TABLE: &[KafkaError] = &[
     row(EndTxn, CoordinatorNotAvailable, Response, TooFewReplicas),
     row(EndTxn, CoordinatorNotAvailable, Response, Overload).executed(),
     row(EndTxn, ConcurrentTransactions, Response, TransactionEnding).executed(),
-    row(EndTxn, ProducerFenced, Response, ProducerReplaced).only(CanBeFenced),
+    row(EndTxn, ProducerFenced, Response, ProducerReplaced).only(KnowsProducerFenced),
+    row(EndTxn, InvalidProducerEpoch, Response, ProducerReplaced).only(PredatesProducerFenced),
 ];
 
 impl KafkaError {
@@ -386,6 +390,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use clap::ValueEnum;
+    use kafka_protocol::messages::{
+        AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, RequestKind,
+    };
 
     use super::*;
 
@@ -397,6 +404,25 @@ mod tests {
                 .collect();
             assert!(!names.is_empty(), "{api}");
             assert_eq!(BTreeSet::from_iter(&names).len(), names.len(), "{names:?}");
+        }
+    }
+
+    #[test]
+    fn a_request_for_a_transaction_can_be_fenced_in_each_of_its_versions() {
+        let requests: [RequestKind; 3] = [
+            AddPartitionsToTxnRequest::default().into(),
+            AddOffsetsToTxnRequest::default().into(),
+            EndTxnRequest::default().with_committed(true).into(),
+        ];
+        for request in requests {
+            for (version, expected) in [(1, InvalidProducerEpoch), (2, ProducerFenced)] {
+                let features = RequestFeature::all_of(&request, version);
+                let codes: Vec<_> = KafkaError::all_of(FaultApi::of(&request).unwrap())
+                    .filter(|row| row.only.is_some_and(|only| features.contains(&only)))
+                    .map(|row| row.injected.code)
+                    .collect();
+                assert_eq!(codes, [expected.code()], "{request:?}");
+            }
         }
     }
 

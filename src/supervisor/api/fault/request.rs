@@ -79,7 +79,9 @@ pub enum RequestFeature {
     /// OffsetFetch waits for open transactions (KIP-447).
     RequireStable,
     /// The request continues or commits a transaction, in a version that can get PRODUCER_FENCED.
-    CanBeFenced,
+    KnowsProducerFenced,
+    /// The same in an older version, which gets INVALID_PRODUCER_EPOCH instead. librdkafka sends such versions.
+    PredatesProducerFenced,
     /// Produce adds its partitions to the transaction (KIP-890).
     TransactionV2,
 }
@@ -136,7 +138,7 @@ impl fmt::Display for FaultApi {
 }
 
 impl RequestFeature {
-    const ALL: [Self; 13] = [
+    const ALL: [Self; 14] = [
         Self::AcksAll,
         Self::SeveralRecords,
         Self::TransactionalId,
@@ -148,7 +150,8 @@ impl RequestFeature {
         Self::TopicIds,
         Self::LatestOffset,
         Self::RequireStable,
-        Self::CanBeFenced,
+        Self::KnowsProducerFenced,
+        Self::PredatesProducerFenced,
         Self::TransactionV2,
     ];
 
@@ -162,9 +165,8 @@ impl RequestFeature {
 
     fn is_in(self, request: &RequestKind, version: i16) -> bool {
         use RequestKind::{
-            AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, Fetch, FindCoordinator, InitProducerId,
-            JoinGroup, ListOffsets, OffsetCommit, OffsetFetch, OffsetForLeaderEpoch, Produce,
-            TxnOffsetCommit,
+            Fetch, FindCoordinator, InitProducerId, JoinGroup, ListOffsets, OffsetCommit,
+            OffsetFetch, OffsetForLeaderEpoch, Produce, TxnOffsetCommit,
         };
         match (self, request) {
             (Self::AcksAll, Produce(produce)) => produce.acks == -1,
@@ -205,17 +207,26 @@ impl RequestFeature {
                     && listed_partitions(list).all(|partition| partition.timestamp != EARLIEST)
             }
             (Self::RequireStable, OffsetFetch(fetch)) => fetch.require_stable,
-            (Self::CanBeFenced, EndTxn(end)) => {
-                end.committed && version >= TXN_REQUESTS_WITH_FENCED
+            (Self::KnowsProducerFenced, _) => {
+                continues_transaction(request) && version >= TXN_REQUESTS_WITH_FENCED
             }
-            (Self::CanBeFenced, AddPartitionsToTxn(_) | AddOffsetsToTxn(_)) => {
-                version >= TXN_REQUESTS_WITH_FENCED
+            (Self::PredatesProducerFenced, _) => {
+                continues_transaction(request) && version < TXN_REQUESTS_WITH_FENCED
             }
             (Self::TransactionV2, Produce(produce)) => {
                 produce.transactional_id.is_some() && version >= PRODUCE_WITH_TRANSACTION_V2
             }
             _ => false,
         }
+    }
+}
+
+/// Whether the request asks the coordinator to add to a transaction, or to commit it.
+fn continues_transaction(request: &RequestKind) -> bool {
+    match request {
+        RequestKind::AddPartitionsToTxn(_) | RequestKind::AddOffsetsToTxn(_) => true,
+        RequestKind::EndTxn(end) => end.committed,
+        _ => false,
     }
 }
 

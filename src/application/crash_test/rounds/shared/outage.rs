@@ -119,6 +119,16 @@ pub(crate) async fn wait_for_reaction(
     Ok(attempts.next_expected().saturating_sub(began.elapsed()))
 }
 
+/// Waits for `--outage`, or until the service has exited more than `exits` times. That suits a fault whose requests only
+/// the client library retries.
+pub(crate) async fn wait_for_exit_or_outage(harness: &mut Harness<'_>, exits: u32) -> Outcome {
+    let has_exited = |harness: &Harness<'_>| harness.instances().exits > exits;
+    harness
+        .wait(Load::Idle, harness.plan().outage, has_exited)
+        .await
+        .map(drop)
+}
+
 /// Waits after an outage while the service may still be in its back-off, so that this time does not count as a stall.
 pub(crate) async fn wait_out_backoff(harness: &mut Harness<'_>, backoff: Duration) -> Outcome {
     let deadline = Instant::now() + backoff;

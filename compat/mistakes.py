@@ -104,5 +104,5 @@ def cases(binary):
         for mistake in MISTAKES:
             for side in "bug", "fixed":
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
-        for variant in "correct", "ignores-dead-letter", "ignores-flush", "ignores-shipment":
+        for variant in "correct", "ignores-dead-letter", "ignores-flush", "ignores-shipment", "unawaited-letter":
             yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)

@@ -3,6 +3,7 @@
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
+unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
 
 import os
@@ -28,10 +29,16 @@ def send(topic, records):
 
 consumer = Consumer({**CLUSTER, **GROUP})
 producer = Producer({**CLUSTER, "enable.idempotence": True, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS})
+# This producer retries for five minutes, so only a kill loses its records.
+background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
-        if send("dead", send("invoices", orders)) and "ignores-dead-letter" not in sys.argv:
+        failed = send("invoices", orders)
+        if "unawaited-letter" in sys.argv:
+            for record in failed:
+                background_producer.produce("dead", record.value(), record.key())
+        elif send("dead", failed) and "ignores-dead-letter" not in sys.argv:
             sys.exit("a dead letter has failed")
         if "ignores-shipment" in sys.argv:
             send("shipments", orders)

@@ -12,6 +12,7 @@ use super::shared::for_each_output;
 use super::shared::messages::batch_timeout;
 use super::shared::outage::{wait_for_reaction, wait_out_backoff};
 use super::shared::requests::{feed_until_hit, missed};
+use crate::crash_test::checker::Checker;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -40,7 +41,7 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
     loop {
         let began = harness.environment().traffic().await?.now;
         let backoff = fail_until_reaction(harness, &failing).await?;
-        let dead_letters = new_dead_letter_topics(harness, &failing, began).await?;
+        let has_dead_letters = harness.has_regular_step(STEP) && harness.has_all_outputs().await?;
         let has_committed_early =
             harness.has_committed() && harness.check().await?.has(FindingKind::MissingOutput);
         // The service must first recover by itself, because a restart would hide a stall.
@@ -50,7 +51,8 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             fail_until_reaction(harness, &failing).await?;
             return harness.kill_and_restart().await;
         }
-        if dead_letters.is_empty() {
+        let dead_letters = new_dead_letter_topics(harness.checker(), &failing, began);
+        if !has_dead_letters || dead_letters.is_empty() {
             return Ok(());
         }
         failing.dead_letters.push(dead_letters);
@@ -95,22 +97,19 @@ async fn feed_until_failure(harness: &mut Harness<'_>, outage: FaultId, before: 
 }
 
 /// The topics that have taken the place of the failing ones after the time `since` of the recording.
-async fn new_dead_letter_topics(
-    harness: &mut Harness<'_>,
+fn new_dead_letter_topics(
+    checker: &Checker,
     failing: &FailingTopics<'_>,
     since: Duration,
-) -> Outcome<Vec<String>> {
-    let Some(output) = failing.output else {
-        return Ok(Vec::new());
-    };
-    if !harness.has_regular_step(STEP) || !harness.has_all_outputs().await? {
-        return Ok(Vec::new());
-    }
-    let traffic = harness.environment().traffic().await?;
+) -> Vec<String> {
     let failed = failing.dead_letters.concat();
-    let mut topics = harness.checker().alternatives_to(output);
-    topics.retain(|topic| !failed.contains(topic) && has_batch(&traffic, topic, since));
-    Ok(topics)
+    failing
+        .output
+        .into_iter()
+        .flat_map(|output| checker.alternatives_to(output))
+        .filter(|topic| !failed.contains(topic))
+        .filter(|topic| has_batch(&checker.recording.traffic, topic, since))
+        .collect()
 }
 
 fn has_batch(traffic: &Traffic, topic: &str, since: Duration) -> bool {

@@ -138,7 +138,7 @@ impl Checker {
     }
 
     /// The number of batches that the service has sent to each output topic of the rules.
-    pub(super) fn output_batches(&self) -> BTreeMap<&str, usize> {
+    fn output_batches(&self) -> BTreeMap<&str, usize> {
         let mut batches = BTreeMap::<&str, usize>::new();
         for batch in &self.recording.traffic.batches {
             if self.recording.is_output(&batch.partition) {
@@ -146,6 +146,16 @@ impl Checker {
             }
         }
         batches
+    }
+
+    /// The output topics of the rules to which the service has sent a batch since this time of the recording.
+    pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {
+        let batches = &self.recording.traffic.batches;
+        batches
+            .iter()
+            .filter(|batch| batch.sent >= since && self.recording.is_output(&batch.partition))
+            .map(|batch| &*batch.partition.topic)
+            .collect()
     }
 
     /// The output topic with the most batches; `None` if the service has written to none.

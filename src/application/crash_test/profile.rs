@@ -15,11 +15,18 @@ pub(super) struct ServiceProfile {
     pub time_per_record: Duration,
     /// Zero until the service has committed.
     pub commit_interval: Duration,
-    /// The output topics to which the service has written in the first round, without a fault.
-    pub output_topics: Vec<String>,
+    /// The output topics to which the test can make the service write.
+    pub output_topics: Vec<OutputTopic>,
     pub second_instance: SecondInstance,
     /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
     pub triggers: BTreeMap<FaultApi, Trigger>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct OutputTopic {
+    pub name: String,
+    /// The fault that causes a write, if this is a topic for dead letters.
+    pub trigger: Option<Trigger>,
 }
 
 /// A fault that makes a service take a step which it otherwise does not take.

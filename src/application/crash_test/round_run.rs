@@ -7,6 +7,7 @@ use chronik_supervisor::{FaultApi, HealScope};
 use super::ROUND_MARK;
 use super::error::{Outcome, RoundEnd, end_with};
 use super::harness::Harness;
+use super::profile::Trigger;
 use super::rounds::{Evidence, Round, RoundTraffic};
 use super::wait_limits::MAX_TRIES;
 use crate::finding::FindingKind;
@@ -59,7 +60,10 @@ async fn try_once(harness: &mut Harness<'_>, round: Round) -> Outcome<TryResult>
     };
     let mut status = harness.recover_from_defects(outcome).await?;
     status = status.or_worse(heal_and_catch_up(harness, round).await?);
-    note_triggers(harness, round, &steps_before);
+    if let Some(trigger) = round.trigger() {
+        note_triggered_steps(harness, trigger, &steps_before);
+        harness.note_new_output_topics(began, Some(trigger));
+    }
 
     let recording = &harness.checker().recording;
     if !recording.doubtful_faults().is_subset(&doubtful_before) {
@@ -115,13 +119,14 @@ async fn heal_and_catch_up(harness: &mut Harness<'_>, round: Round) -> Outcome<R
     Ok(status)
 }
 
-/// Notes the steps that the service has first taken under the fault of this round.
-fn note_triggers(harness: &mut Harness<'_>, round: Round, steps_before: &BTreeSet<FaultApi>) {
+/// Notes the steps that the service has first taken under the fault `trigger`.
+fn note_triggered_steps(
+    harness: &mut Harness<'_>,
+    trigger: Trigger,
+    steps_before: &BTreeSet<FaultApi>,
+) {
     for step in WRITING_STEPS {
-        if let Some(trigger) = round.trigger()
-            && harness.has_step(step)
-            && !steps_before.contains(&step)
-        {
+        if harness.has_step(step) && !steps_before.contains(&step) {
             harness.profile_mut().triggers.insert(step, trigger);
         }
     }

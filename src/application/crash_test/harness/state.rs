@@ -1,6 +1,7 @@
 //! The methods by which the rounds read the state of a harness, and change a few parts of it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_model::rule::Side;
 use chronik_supervisor::traffic::{Activity, Partition};
@@ -15,7 +16,7 @@ use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::feed::{BadInput, FedRecord, Feed, Input};
 use crate::crash_test::instances::Instances;
 use crate::crash_test::notes::{RoundNotes, TestNotes};
-use crate::crash_test::profile::ServiceProfile;
+use crate::crash_test::profile::{OutputTopic, ServiceProfile, Trigger};
 use crate::crash_test::{CrashTestPlan, Round};
 use crate::round::SurvivedOutage;
 
@@ -71,6 +72,17 @@ impl Harness<'_> {
     /// A round adds what it has learned about the service.
     pub(crate) fn profile_mut(&mut self) -> &mut ServiceProfile {
         &mut self.profile
+    }
+
+    /// Adds to the profile each output topic that has had a batch since this time of the recording, and is not in it yet.
+    pub(crate) fn note_new_output_topics(&mut self, since: Duration, trigger: Option<Trigger>) {
+        let known = &mut self.profile.output_topics;
+        for name in self.checker.outputs_since(since) {
+            if known.iter().all(|topic| topic.name != name) {
+                let name = name.to_owned();
+                known.push(OutputTopic { name, trigger });
+            }
+        }
     }
 
     /// Names the error of a sweep to which a failure from now on is narrowed down. `None` stands for the whole sweep.

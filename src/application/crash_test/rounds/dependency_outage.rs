@@ -18,7 +18,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_dependency(harness, cut_off).await
 }
 
-async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
+pub(super) async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Outcome {
     let relay = harness.relays()[dependency].clone();
     let messages = relay.message_count();
     let failures = relay.failures();

@@ -33,6 +33,8 @@ pub(crate) enum Evidence {
     DependencyHit,
     /// An outage has failed a connection or a request to a dependency.
     DependencyFailed,
+    /// [`Self::RequestFailed`] or [`Self::DependencyFailed`].
+    WriteFailed,
     /// When the service was killed or got SIGTERM, it had not yet committed some fetched inputs.
     UnfinishedInputs,
     AbortedInputFetched,
@@ -68,6 +70,7 @@ impl Evidence {
             Self::RequestFailed => faults.any(is_injected_error),
             Self::DependencyHit => faults.any(is_fault_of_message),
             Self::DependencyFailed => round.dependency_failures > 0,
+            Self::WriteFailed => round.dependency_failures > 0 || faults.any(is_injected_error),
             Self::UnfinishedInputs => faults.any(|period| round.has_interrupted_work(period)),
             Self::AbortedInputFetched => round.has_fetched_aborted_input(),
             Self::BadInputFetched => round.has_fetched_bad_input(),
@@ -94,7 +97,9 @@ impl Evidence {
     pub(crate) fn describe_absence(self) -> &'static str {
         match self {
             Self::Outputs => "the service wrote no output",
-            Self::RequestHit | Self::RequestFailed => "the fault hit no request",
+            Self::RequestHit | Self::RequestFailed | Self::WriteFailed => {
+                "the fault hit no request"
+            }
             Self::DependencyHit | Self::DependencyFailed => {
                 "the fault hit no request to the dependency"
             }

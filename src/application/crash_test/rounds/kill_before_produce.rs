@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi};
 
-use super::shared::ATTEMPTS;
 use super::shared::requests::{feed_until_hit, hit_request, used_leaders};
-use crate::crash_test::error::Outcome;
+use super::shared::{ATTEMPTS, for_each_output};
+use crate::crash_test::error::{Outcome, end_with, status_so_far};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{AUTO_COMMIT, MOMENT};
@@ -23,14 +23,17 @@ const SLOW_BACKLOG: u64 = 12;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     hold_and_kill(harness, ClientEffect::HoldRequests(FaultApi::Produce)).await?;
-    // These records also show the outputs that are rare.
+    // These records also show the outputs that are rare. A topic that had batches only during the hold is left out,
+    // because the hold may have caused dead letters.
+    let restarted = harness.environment().traffic().await?.now;
     harness.catch_up().await?;
-    hold_each_topic(harness).await?;
+    harness.note_new_output_topics(restarted, None);
+    let each_topic = status_so_far(hold_each_topic(harness).await)?;
     hold_each_leader(harness).await?;
     if harness.has_regular_step(FaultApi::Produce) {
         hold_each_request(harness).await?;
     }
-    Ok(())
+    end_with(each_topic)
 }
 
 async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome {
@@ -43,18 +46,14 @@ async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome
 
 /// While all outputs are held, a service that waits for its first topic never gets to the next one.
 async fn hold_each_topic(harness: &mut Harness<'_>) -> Outcome {
-    let all_batches = harness.checker().recording.traffic.batches.len();
-    let holds: Vec<_> = harness
-        .checker()
-        .output_batches()
-        .into_iter()
-        .filter(|(_, batches)| *batches < all_batches)
-        .map(|(topic, _)| ClientEffect::HoldWrites(topic.into()))
-        .collect();
-    for hold in holds {
-        hold_and_kill(harness, hold).await?;
+    if harness.profile().output_topics.len() < 2 {
+        return Ok(());
     }
-    Ok(())
+    for_each_output(harness, async |harness, topic| {
+        let topic = topic.expect("the service has several output topics");
+        hold_and_kill(harness, ClientEffect::HoldWrites(topic.into())).await
+    })
+    .await
 }
 
 /// Holds the outputs for one leader, so that later outputs overtake them. The service may happen to wait for just that

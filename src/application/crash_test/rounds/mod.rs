@@ -10,6 +10,7 @@ mod dependency_outage;
 mod end_txn_outage;
 mod evidence;
 mod failed_write;
+mod first_write_error;
 mod frozen_instance;
 mod kill_after;
 mod kill_after_write;

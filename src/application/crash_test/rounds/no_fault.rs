@@ -35,8 +35,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     // Check again: a check reads the traffic before the topics, so the first check can pass before a produce request is
     // recorded. Later rounds aim their faults at those requests, and need a service that has caught up.
     harness.wait_for_rules().await?;
-    let outputs = harness.checker().output_batches().into_keys();
-    harness.profile_mut().output_topics = outputs.map(str::to_owned).collect();
+    harness.note_new_output_topics(Duration::ZERO, None);
     Ok(())
 }
 

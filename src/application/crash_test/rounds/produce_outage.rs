@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use chronik_supervisor::traffic::Traffic;
+use chronik_supervisor::traffic::SentBatch;
 use chronik_supervisor::{FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_output;
@@ -103,29 +103,25 @@ fn new_dead_letter_topics(
     since: Duration,
 ) -> Vec<String> {
     let failed = failing.dead_letters.concat();
+    let written = checker.outputs_since(since);
     failing
         .output
         .into_iter()
         .flat_map(|output| checker.alternatives_to(output))
-        .filter(|topic| !failed.contains(topic))
-        .filter(|topic| has_batch(&checker.recording.traffic, topic, since))
+        .filter(|topic| written.contains(topic.as_str()) && !failed.contains(topic))
         .collect()
-}
-
-fn has_batch(traffic: &Traffic, topic: &str, since: Duration) -> bool {
-    traffic
-        .batches
-        .iter()
-        .any(|batch| batch.sent >= since && *batch.partition.topic == *topic)
 }
 
 /// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording.
 async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Duration) -> Outcome {
     let deadline = since + batch_timeout(harness) + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
+    let is_awaited = |batch: &SentBatch| {
+        batch.sent >= since && topics.iter().any(|topic| **topic == *batch.partition.topic)
+    };
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
         let traffic = harness.environment().traffic().await?;
-        if topics.iter().any(|topic| has_batch(&traffic, topic, since)) {
+        if traffic.batches.iter().any(is_awaited) {
             return Ok(());
         }
         if traffic.now > deadline {

@@ -9,9 +9,9 @@ use super::Precondition::{
 use super::RoundFunction::{AtEachStep, Once, Sweep};
 use super::{
     Evidence, RoundKind, Selection, aborted_input, bad_input, broker_kill, dependency_outage,
-    end_txn_outage, failed_write, frozen_instance, kill_after, kill_after_write, kill_before,
-    kill_before_write, large_batches, lost_response, lost_write_response, no_fault, no_offsets,
-    produce_outage, refused_commit, retention, second_instance, sigterm, write_error,
+    end_txn_outage, failed_write, first_write_error, frozen_instance, kill_after, kill_after_write,
+    kill_before, kill_before_write, large_batches, lost_response, lost_write_response, no_fault,
+    no_offsets, produce_outage, refused_commit, retention, second_instance, sigterm, write_error,
 };
 use crate::crash_test::feed::BadInput;
 use crate::crash_test::profile::Trigger;
@@ -228,7 +228,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "produce-outage",
         description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage. \
-            A further outage also failed the dead letters, or killed a service that had committed.",
+            Further outages also failed the dead letters, and killed a service that had committed too early.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,
@@ -266,6 +266,17 @@ pub(super) static KINDS: &[RoundKind] = &[
         seconds: 17,
         trigger: None,
         run: Once(|harness| Box::pin(large_batches::retry_burst(harness))),
+    },
+    RoundKind {
+        name: "first-write-error",
+        description: "The group had no committed offsets, and the first write of the service failed. \
+            A service that then seeks to its committed offsets must also go back on partitions without one.",
+        needs: &[Step(Fetch), Commits],
+        selection: Selection::Default,
+        evidence: Evidence::WriteFailed,
+        seconds: 2,
+        trigger: None,
+        run: Once(|harness| Box::pin(first_write_error::run(harness))),
     },
     RoundKind {
         name: "retention",

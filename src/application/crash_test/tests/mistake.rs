@@ -25,6 +25,8 @@ pub(super) enum Mistake {
     DropsBatchOnRevoke,
     ReadsAbortedRecords,
     StartsAtLatestOffset,
+    /// After a failure, it goes back only if its group has committed offsets.
+    RewindsOnlyToCommits,
     ExitsAtBadRecord,
     /// It raises the balance even for a row that exists.
     AddsAgain,

@@ -79,6 +79,8 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("frozen-instance", AT_LEAST_ONCE.with(BreaksAfterPause)),
         ("leader-kill", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
         ("no-offsets", AT_LEAST_ONCE.with(StartsAtLatestOffset)),
+        ("first-write-error", EXACTLY_ONCE.with(RewindsOnlyToCommits)),
+        ("first-write-error", SINK.with(RewindsOnlyToCommits)),
         ("retention", AT_LEAST_ONCE.with(StartsAtLatestOffset)),
         ("repeated-input", SINK.with(InsertsAgain)),
         ("malformed-input", AT_LEAST_ONCE.with(ExitsAtBadRecord)),

@@ -247,7 +247,10 @@ impl ServiceInstance {
         }
         self.abort_transaction();
         self.batch.clear();
-        self.positions = None;
+        let has_offsets = !self.client.cluster.lock().group.offsets.is_empty();
+        if has_offsets || !self.has(Mistake::RewindsOnlyToCommits) {
+            self.positions = None;
+        }
         sleep(BACKOFF).await;
     }
 

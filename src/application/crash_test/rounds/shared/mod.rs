@@ -9,8 +9,11 @@ pub(super) mod triggers;
 
 use std::time::Duration;
 
+use chronik_supervisor::FaultApi;
+
 use crate::crash_test::error::{Outcome, end_with, status_so_far};
 use crate::crash_test::harness::Harness;
+use crate::crash_test::profile::OutputTopic;
 use crate::round::RoundStatus;
 
 /// No relay can see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
@@ -41,15 +44,16 @@ pub(super) async fn for_each_output(
 ) -> Outcome {
     let topics = harness.profile().output_topics.clone();
     if topics.len() < 2 {
-        let only = topics.first().map(String::as_str);
+        let only = topics.first().map(|topic| &*topic.name);
         let topic = only.or(harness.checker().main_output()).map(str::to_owned);
         return test(harness, topic.as_deref()).await;
     }
     let mut statuses = Vec::new();
     for topic in &topics {
-        let is_main = harness.checker().main_output() == Some(topic);
-        statuses.push(match status_so_far(test(harness, Some(topic)).await)? {
-            RoundStatus::Missed(why) if !is_main => leave_out(harness, topic, &why),
+        let is_main = harness.checker().main_output() == Some(&topic.name);
+        let outcome = test_with_trigger(harness, topic, &test).await;
+        statuses.push(match status_so_far(outcome)? {
+            RoundStatus::Missed(why) if !is_main => leave_out(harness, &topic.name, &why),
             status => status,
         });
         harness.release_all().await?;
@@ -66,10 +70,27 @@ pub(super) async fn for_each_output(
     )
 }
 
+/// While a fault aims at a topic for dead letters, each wait for a produce request first causes a dead letter.
+async fn test_with_trigger(
+    harness: &mut Harness<'_>,
+    topic: &OutputTopic,
+    test: &impl AsyncFn(&mut Harness<'_>, Option<&str>) -> Outcome,
+) -> Outcome {
+    let Some(trigger) = topic.trigger else {
+        return test(harness, Some(&topic.name)).await;
+    };
+    let triggers = &mut harness.profile_mut().triggers;
+    let usual_triggers = triggers.clone();
+    triggers.insert(FaultApi::Produce, trigger);
+    let outcome = test(harness, Some(&topic.name)).await;
+    harness.profile_mut().triggers = usual_triggers;
+    outcome
+}
+
 /// Gives up on a topic that a fault has missed. A correct service may write to it only rarely, or only after its start.
 fn leave_out(harness: &mut Harness<'_>, topic: &str, why: &str) -> RoundStatus {
     let topics = &mut harness.profile_mut().output_topics;
-    topics.retain(|other| other != topic);
+    topics.retain(|other| other.name != topic);
     RoundStatus::NotTested(format!(
         "this round and the later ones leave out the topic {topic}, because {why}"
     ))

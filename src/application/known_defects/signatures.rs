@@ -105,14 +105,14 @@ impl<'a> ClientTraffic<'a> {
     /// Whether such a request has had a result that the library passes on to the service: a success, or an error that
     /// the library does not retry. A stall after that may be the service's own.
     fn has_result_since(&self, api: FaultApi, time: Duration) -> bool {
-        let is_final = |refusal: &ErrorResponse| {
-            ResponseError::try_from_code(refusal.code).is_some_and(|error| !error.is_retriable())
-        };
-        self.has_succeeded_since(api, time)
-            || self
-                .refusals(api)
-                .filter(is_final)
-                .any(|refusal| refusal.at > time)
+        self.has_succeeded_since(api, time) || self.has_final_error_since(api, time)
+    }
+
+    fn has_final_error_since(&self, api: FaultApi, time: Duration) -> bool {
+        let is_final =
+            |code| ResponseError::try_from_code(code).is_some_and(|error| !error.is_retriable());
+        self.refusals(api)
+            .any(|refusal| refusal.at > time && is_final(refusal.code))
     }
 
     /// The times at which an instance of the service has ended in one of these ways.
@@ -246,10 +246,22 @@ pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option
         .map(|excused| excused.end)
         .max()?;
     let silence = faults_ended.saturating_sub(added) + RECONNECT_TIMEOUT;
-    let is_hung =
-        own.is_stalled(added, silence) && !own.has_result_since(FaultApi::TxnOffsetCommit, added);
+    let is_hung = own.is_stalled(added, silence) && !has_left_call(own, added);
     let event = "its AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
     is_hung.then(|| SignatureMatch::new(added, event))
+}
+
+/// Whether the call that sent AddOffsetsToTxn at the time `added` has returned. It also returns without a TxnOffsetCommit
+/// if a batch of its transaction has failed.
+fn has_left_call(own: &ClientTraffic<'_>, added: Duration) -> bool {
+    let transaction_began = [FaultApi::InitProducerId, FaultApi::EndTxn]
+        .iter()
+        .filter_map(|api| own.client().last_success.get(api))
+        .map(|success| success.at)
+        .max();
+    own.has_result_since(FaultApi::TxnOffsetCommit, added)
+        || own.has_result_since(FaultApi::EndTxn, added)
+        || own.has_final_error_since(FaultApi::Produce, transaction_began.unwrap_or_default())
 }
 
 pub(super) fn forgets_batch_after_epoch_bump(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {

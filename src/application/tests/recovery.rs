@@ -280,6 +280,15 @@ fn a_stall_between_two_requests_of_one_call_is_a_defect_of_the_library() {
         .succeeded(FaultApi::TxnOffsetCommit)
         .alive_for(20)
         .finds(&[Pending]);
+    // The call has failed, and the service stalls afterward.
+    added()
+        .succeeded(FaultApi::EndTxn)
+        .alive_for(20)
+        .finds(&[Pending]);
+    added()
+        .refused(FaultApi::Produce, ResponseError::MessageTooLarge)
+        .alive_for(20)
+        .finds(&[Pending]);
     // The fault has not ended, and may hold the request.
     added()
         .with(|run| run.traffic.faults[0].ended = None)

@@ -6,11 +6,11 @@ use chronik_supervisor::{FaultApi, KafkaError};
 
 use super::dependency_outage::cut_off;
 use super::no_offsets::expire_inputs;
-use super::shared::messages::for_each_dependency;
+use super::shared::messages::{batch_timeout, for_each_dependency};
 use super::shared::requests::missed;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
-use crate::crash_test::harness::Harness;
+use crate::crash_test::harness::{Harness, Load};
 use crate::round::RoundStatus;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
@@ -49,11 +49,13 @@ async fn fail_first_request(harness: &mut Harness<'_>, error: KafkaError) -> Out
     let output = harness.regular_output().filter(|_| error.api.has_topics());
     let fault = harness.hold(error.effect(output, Some(1))).await?;
     harness.spawn().await?;
-    if harness.plan().feed.command.is_some() {
-        harness.wait_until_started().await?;
-    }
+    harness.wait_until_started().await?;
+    // Later inputs must not be in the failing batch. Their commit shows that the service has skipped the first ones.
+    let is_used = |harness: &Harness<'_>| harness.activity().used_faults.contains(&fault);
+    let within = batch_timeout(harness);
+    harness.wait(Load::Idle, within, is_used).await?;
     harness.catch_up().await?;
-    let has_hit = harness.activity().used_faults.contains(&fault);
+    let has_hit = is_used(harness);
     harness.release_all().await?;
     Ok(has_hit)
 }

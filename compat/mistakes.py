@@ -20,6 +20,12 @@ ONCE = "orders => invoices"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
 JOBS = 6
+# The variants of billing_transaction_errors.py, each with the round that finds it.
+TRANSACTION_MISTAKES = {
+    "assumes-abort": "end-txn-outage",
+    "ignores-fencing": "retry-end-txn:INVALID_PRODUCER_EPOCH",
+    "rewinds-partly": "first-write-error",
+}
 
 
 class Mistake(NamedTuple):
@@ -83,20 +89,33 @@ def crash_test(binary, mistake, side):
         assert any(re.fullmatch(mistake.round, name) for name in passed), data["text"]
 
 
-def produce_outage(binary, variant):
-    """Only the variant `correct` may pass. The others lose records in a second error path."""
-    program = command(PROGRAMS / "services/billing_dead_letters.py")
-    options = ["--json", "--expect=orders -> invoices|dead", "--only=produce-outage"]
-    if variant == "ignores-shipment":
-        options.append("--expect=orders -> shipments")
+def only_round(binary, program, variant, *options):
+    """Returns the exit code and the verdict for a variant of a program in programs/services."""
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
-        words = [binary, "crash-test", *options, "--", *program, variant]
+        words = [binary, "crash-test", "--json", *options, "--", *command(PROGRAMS / "services" / program), variant]
         result = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=600)
     data = json.loads(result.stdout)["data"]
     assert data, result.stdout + result.stderr
+    return result.returncode, data
+
+
+def produce_outage(binary, variant):
+    """Only the variant `correct` may pass. The others lose records in a second error path."""
+    options = ["--expect=orders -> invoices|dead", "--only=produce-outage"]
+    if variant == "ignores-shipment":
+        options.append("--expect=orders -> shipments")
+    code, data = only_round(binary, "billing_dead_letters.py", variant, *options)
     errors = [finding["kind"] for finding in data["findings"] if finding["severity"] == "error"]
     expected = (0, []) if variant == "correct" else (1, ["missing-output"])
-    assert (result.returncode, errors) == expected, data["text"]
+    assert (code, errors) == expected, data["text"]
+
+
+def transaction_error(binary, mistake, round_name):
+    """The round fails the variant with the mistake, and passes the correct one."""
+    options = ["--expect=orders => invoices", f"--only={round_name}"]
+    for variant, expected in (mistake, ["pass", "fail"]), ("correct", ["pass", "pass"]):
+        _, data = only_round(binary, "billing_transaction_errors.py", variant, *options)
+        assert [result["result"] for result in data["rounds"]] == expected, data["text"]
 
 
 def cases(binary):
@@ -106,3 +125,5 @@ def cases(binary):
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
         for variant in "correct", "ignores-dead-letter", "ignores-flush", "ignores-shipment", "unawaited-letter":
             yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)
+        for mistake, round_name in TRANSACTION_MISTAKES.items():
+            yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

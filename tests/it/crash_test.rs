@@ -206,8 +206,13 @@ fn each_kind_of_round_has_a_test() {
         DEPENDENCY_ROUNDS,
     ]
     .concat();
-    // No command writes transactions, so `compat/run client-faults` tests `txn-coordinator-kill` with real clients.
-    let others = ["no-fault", "txn-coordinator-kill"];
+    // No command writes transactions, or commits only after its writes. `compat/run` tests these rounds with real clients.
+    let others = [
+        "no-fault",
+        "txn-coordinator-kill",
+        "end-txn-outage",
+        "first-write-error",
+    ];
     let names = rows.iter().map(|(name, _)| *name).chain(others);
     let kinds: Vec<_> = names
         .map(|name| name.parse::<Round>().unwrap().kind())

@@ -1,0 +1,69 @@
+"""Writes an invoice for each order in a transaction, and recovers from errors without an exit where it can. An argument
+adds a mistake:
+
+assumes-abort     repeats a batch after its commit has timed out, although the commit may have succeeded
+ignores-fencing   goes on with a new producer and the next batch after its commit was fenced
+rewinds-partly    after an abort, goes back only on the partitions that have a committed offset
+"""
+
+import os
+import sys
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+
+CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+COMMIT_TIMEOUT = 5
+
+
+def new_producer():
+    producer = Producer({**CLUSTER, "transactional.id": f"billing-{os.environ['CHRONIK_INSTANCE']}"})
+    producer.init_transactions()
+    return producer
+
+
+def bill(orders):
+    member = consumer.consumer_group_metadata()
+    producer.begin_transaction()
+    for order in orders:
+        producer.produce("invoices", order.value(), order.key())
+    producer.flush()
+    ends = {order.partition(): order.offset() + 1 for order in orders}
+    producer.send_offsets_to_transaction([TopicPartition("orders", *end) for end in ends.items()], member)
+    producer.commit_transaction(COMMIT_TIMEOUT)
+
+
+def rewind():
+    for position in consumer.committed(consumer.assignment()):
+        if position.offset < 0:
+            if "rewinds-partly" in sys.argv:
+                continue
+            position.offset = OFFSET_BEGINNING
+        consumer.seek(position)
+
+
+def repeat(orders):
+    starts = {order.partition(): order.offset() for order in reversed(orders)}
+    for start in starts.items():
+        consumer.seek(TopicPartition("orders", *start))
+
+
+consumer = Consumer({**CLUSTER, **GROUP})
+producer = new_producer()
+consumer.subscribe(["orders"])
+while True:
+    if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
+        try:
+            bill(orders)
+        except KafkaException as exception:
+            (error,) = exception.args
+            if error.txn_requires_abort():
+                producer.abort_transaction()
+                rewind()
+            elif error.retriable() and "assumes-abort" in sys.argv:
+                producer = new_producer()
+                repeat(orders)
+            elif error.fatal() and "ignores-fencing" in sys.argv:
+                producer = new_producer()
+            else:
+                raise

@@ -206,7 +206,8 @@ fn each_kind_of_round_has_a_test() {
         DEPENDENCY_ROUNDS,
     ]
     .concat();
-    // No command writes transactions, or commits only after its writes. `compat/run` tests these rounds with real clients.
+    // These rounds need a service that uses transactions, or that commits after its writes. No built-in command does
+    // either, so `compat/run` tests them with real clients.
     let others = [
         "no-fault",
         "txn-coordinator-kill",

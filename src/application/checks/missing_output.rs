@@ -62,8 +62,8 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     problems
 }
 
-/// Reports only the losses that no manual change can explain: a consumer has taken an error of OffsetFetch for "no offset",
-/// has begun after these inputs, and has committed past them. No other client has fetched them.
+/// Reports the inputs that a consumer has skipped because it took an error of OffsetFetch for "no offset". No manual change
+/// can explain such a loss. The inputs count only if the consumer has committed past them, and no client has fetched them.
 pub(super) fn check_skipped_after_error<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     if matching.rule.amount.is_some() || doubt(matching).is_some() {
         return Vec::new();
@@ -86,6 +86,7 @@ pub(super) fn check_skipped_after_error<'a>(matching: &Matching<'a>) -> Vec<Rule
         jumps.iter().any(|jump| {
             input.partition == Some(&jump.partition)
                 && (jump.committed..jump.position).contains(&input.offset)
+                && input.offset < passed_offset(matching, &jump.partition)
         })
     };
     let lost = unmatched(matching)

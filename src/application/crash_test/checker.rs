@@ -160,8 +160,17 @@ impl Checker {
 
     /// The output topic with the most batches; `None` if the service has written to none.
     pub(super) fn main_output(&self) -> Option<&str> {
+        self.busiest_output(|_| true)
+    }
+
+    /// Like [`Self::main_output`], among the topics for which `counts` is true.
+    pub(super) fn busiest_output(&self, counts: impl Fn(&str) -> bool) -> Option<&str> {
         let batches = self.output_batches();
-        batches.keys().copied().max_by_key(|topic| batches[topic])
+        batches
+            .keys()
+            .copied()
+            .filter(|topic| counts(topic))
+            .max_by_key(|topic| batches[topic])
     }
 
     /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them.

@@ -88,6 +88,10 @@ pub struct CrashTestPlan {
 }
 
 impl CrashTestPlan {
+    pub(super) fn allows_dead_letters(&self) -> bool {
+        self.options.rules.iter().any(|rule| rule.outputs.len() > 1)
+    }
+
     /// `None` if the input of the rule is a store.
     fn input_of<'r>(&self, rule: &'r Rule) -> Option<&'r str> {
         rule.input.topic(|name| self.topics.contains_key(name))

@@ -49,6 +49,24 @@ pub(super) enum SecondInstance {
     SharesIds,
 }
 
+impl ServiceProfile {
+    pub(super) fn forget_trigger_of(&mut self, name: &str) {
+        if let Some(topic) = self
+            .output_topics
+            .iter_mut()
+            .find(|topic| topic.name == name)
+        {
+            topic.trigger = None;
+        }
+    }
+
+    pub(super) fn is_for_dead_letters(&self, name: &str) -> bool {
+        self.output_topics
+            .iter()
+            .any(|topic| topic.name == name && topic.trigger.is_some())
+    }
+}
+
 impl SecondInstance {
     /// Why two instances cannot run, and what would help; `None` unless that is known.
     pub(super) fn obstacle(self) -> Option<String> {

@@ -24,6 +24,8 @@ pub(super) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
     pub has_member_commits: bool,
+    /// Whether a rule allows dead letters, and no fault is known yet that causes one in a topic.
+    pub lacks_dead_letters: bool,
     pub input: InputKind,
     pub has_one_partition: bool,
     pub allows_aborted_input: bool,
@@ -104,11 +106,11 @@ impl RoundChoice {
             .any(|round| round.kind() == kind)
     }
 
-    /// Whether a round of `--only` needs a produce request, and the service has sent none yet.
+    /// Whether a round of `--only` aims at produce requests, and the service has not yet sent any, or none for a dead letter.
     fn waits_for_produce(&self, facts: &ServiceFacts) -> bool {
         let mut needs = self.only.iter().flat_map(|round| round.preconditions());
         needs.any(|need| need == Precondition::Step(FaultApi::Produce))
-            && !facts.steps.contains(&FaultApi::Produce)
+            && (facts.lacks_dead_letters || !facts.steps.contains(&FaultApi::Produce))
     }
 
     /// Decides a round that has tested nothing. If `--only` names the round, the verdict is unknown.
@@ -154,6 +156,12 @@ impl ServiceFacts {
                         .features
                         .contains(&(step, RequestFeature::MemberId))
                 }),
+            lacks_dead_letters: harness.plan().allows_dead_letters()
+                && harness
+                    .profile()
+                    .output_topics
+                    .iter()
+                    .all(|topic| topic.trigger.is_none()),
             has_one_partition: !inputs.is_empty()
                 && inputs.keys().all(|partition| partition.index == 0),
             allows_aborted_input: harness

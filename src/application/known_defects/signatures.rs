@@ -246,14 +246,14 @@ pub(super) fn never_sends_transaction_offsets(own: &ClientTraffic<'_>) -> Option
         .map(|excused| excused.end)
         .max()?;
     let silence = faults_ended.saturating_sub(added) + RECONNECT_TIMEOUT;
-    let is_hung = own.is_stalled(added, silence) && !has_left_call(own, added);
+    let is_hung = own.is_stalled(added, silence) && !has_call_returned(own, added);
     let event = "its AddOffsetsToTxn succeeded, but no TxnOffsetCommit was completed";
     is_hung.then(|| SignatureMatch::new(added, event))
 }
 
 /// Whether the call that sent AddOffsetsToTxn at the time `added` has returned. It also returns without a TxnOffsetCommit
 /// if a batch of its transaction has failed.
-fn has_left_call(own: &ClientTraffic<'_>, added: Duration) -> bool {
+fn has_call_returned(own: &ClientTraffic<'_>, added: Duration) -> bool {
     let transaction_began = [FaultApi::InitProducerId, FaultApi::EndTxn]
         .iter()
         .filter_map(|api| own.client().last_success.get(api))

@@ -289,6 +289,13 @@ fn a_stall_between_two_requests_of_one_call_is_a_defect_of_the_library() {
         .refused(FaultApi::Produce, ResponseError::MessageTooLarge)
         .alive_for(20)
         .finds(&[Pending]);
+    // The error belongs to an earlier transaction.
+    added()
+        .refused(FaultApi::Produce, ResponseError::MessageTooLarge)
+        .succeeded(FaultApi::EndTxn)
+        .succeeded(FaultApi::AddOffsetsToTxn)
+        .alive_for(20)
+        .finds(&[Pending, LibraryDefect]);
     // The fault has not ended, and may hold the request.
     added()
         .with(|run| run.traffic.faults[0].ended = None)

@@ -281,7 +281,7 @@ impl<'a> Harness<'a> {
     /// The topic to which the service writes most of its ordinary outputs; `None` for a sink.
     pub(super) fn regular_output(&self) -> Option<&str> {
         self.checker
-            .main_output()
+            .busiest_output(|topic| !self.profile.is_for_dead_letters(topic))
             .filter(|_| self.has_regular_step(FaultApi::Produce))
     }
 

@@ -1,7 +1,8 @@
 //! `end-txn-outage`: the commit of a transaction keeps failing with a retriable error, so that the service's call can time
 //! out.
 //!
-//! After that timeout, the service cannot know whether the transaction is committed. So the round has both outcomes.
+//! After that timeout, the service cannot know whether the transaction is committed. So the round tests both
+//! cases: the broker has committed the transaction, and it has not.
 
 use chronik_supervisor::{FaultApi, KafkaError, Situation};
 

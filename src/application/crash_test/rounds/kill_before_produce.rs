@@ -23,8 +23,8 @@ const SLOW_BACKLOG: u64 = 12;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     hold_and_kill(harness, ClientEffect::HoldRequests(FaultApi::Produce)).await?;
-    // These records also show the outputs that are rare. A topic that had batches only during the hold is left out,
-    // because the hold may have caused dead letters.
+    // The catch-up may reveal rare output topics. Batches from before the restart do not count, because the hold may
+    // have caused dead letters.
     let restarted = harness.environment().traffic().await?.now;
     harness.catch_up().await?;
     harness.note_new_output_topics(restarted, None);
@@ -46,11 +46,13 @@ async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome
 
 /// While all outputs are held, a service that waits for its first topic never gets to the next one.
 async fn hold_each_topic(harness: &mut Harness<'_>) -> Outcome {
-    if harness.profile().output_topics.len() < 2 {
+    let batches = &harness.checker().recording.traffic.batches;
+    let written: BTreeSet<_> = batches.iter().map(|batch| &batch.partition.topic).collect();
+    if written.len() < 2 || harness.profile().output_topics.is_empty() {
         return Ok(());
     }
     for_each_output(harness, async |harness, topic| {
-        let topic = topic.expect("the service has several output topics");
+        let topic = topic.expect("the service has an output topic");
         hold_and_kill(harness, ClientEffect::HoldWrites(topic.into())).await
     })
     .await

@@ -29,7 +29,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 struct FailingTopics<'a> {
     /// `None` means any topic.
     output: Option<&'a str>,
-    /// For each earlier outage, the topics to which the service has turned instead.
+    /// For each earlier outage, the dead-letter topics to which the service wrote.
     dead_letters: Vec<Vec<String>>,
 }
 
@@ -70,24 +70,29 @@ async fn fail_until_reaction(
     for topic in failing.dead_letters.iter().flatten() {
         fail_topic(harness, Some(topic)).await?;
     }
-    if let Some(last_resort) = failing.dead_letters.last() {
+    if let Some(newest_topics) = failing.dead_letters.last() {
         // The outage is timed from the first dead letter, so that dead letters also fail for the full `--outage`.
         feed_each_partition_and_sample(harness)?;
-        wait_for_batch(harness, last_resort, began).await?;
+        wait_for_batch(harness, newest_topics, began).await?;
     } else {
         feed_until_failure(harness, outage, before).await?;
     }
     wait_for_reaction(harness, failures, before).await
 }
 
-/// `before` is the number of failures from before the outage.
-async fn feed_until_failure(harness: &mut Harness<'_>, outage: FaultId, before: u64) -> Outcome {
+async fn feed_until_failure(
+    harness: &mut Harness<'_>,
+    outage: FaultId,
+    failures_before: u64,
+) -> Outcome {
     let mut has_hit = false;
     if harness.has_regular_step(STEP) {
         feed_each_partition_and_sample(harness)?;
         let within = batch_timeout(harness);
         has_hit = harness
-            .wait(Load::Idle, within, |harness| failures(harness) > before)
+            .wait(Load::Idle, within, |harness| {
+                failures(harness) > failures_before
+            })
             .await?;
     }
     if !has_hit && !feed_until_hit(harness, STEP, outage, Load::Steady).await? {
@@ -96,7 +101,7 @@ async fn feed_until_failure(harness: &mut Harness<'_>, outage: FaultId, before: 
     Ok(())
 }
 
-/// The topics that have taken the place of the failing ones after the time `since` of the recording.
+/// The dead-letter topics that do not fail yet, and have had a batch after the time `since` of the recording.
 fn new_dead_letter_topics(
     checker: &Checker,
     failing: &FailingTopics<'_>,

@@ -228,7 +228,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "produce-outage",
         description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage. \
-            Further outages also failed the dead letters, and killed a service that had committed too early.",
+            If the service wrote dead letters, a further outage failed those too. If it committed too early, the test killed it.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,
@@ -270,7 +270,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     RoundKind {
         name: "first-write-error",
         description: "The group had no committed offsets, and the first write of the service failed. \
-            A service that then seeks to its committed offsets must also go back on partitions without one.",
+            If the service rewinds after an error, it must also rewind the partitions that have no committed offset.",
         needs: &[Step(Fetch), Commits],
         selection: Selection::Default,
         evidence: Evidence::WriteFailed,

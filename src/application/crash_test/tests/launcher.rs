@@ -78,7 +78,7 @@ fn exit_status(ended: Result<(), tokio::task::JoinError>) -> ExitStatus {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newer_instance_keeps_its_members_only_if_those_of_the_exited_one_are_known() {
+async fn an_exit_removes_all_members_unless_the_exited_instance_has_known_members() {
     let service = AT_LEAST_ONCE.service();
     for older_member in [Some("older".to_owned()), None] {
         let mut instances = Instances::default();
@@ -88,9 +88,9 @@ async fn the_newer_instance_keeps_its_members_only_if_those_of_the_exited_one_ar
         instances.assign_to_newest(["newer".to_owned()]);
 
         instances.signal(Age::Older, Signal::SIGKILL).await.unwrap();
-        while instances.take_exited().await.unwrap().is_none() {
-            sleep(POLL).await;
-        }
+        // The clock is paused, so it advances only after the aborted task has ended.
+        sleep(POLL).await;
+        assert!(instances.take_exited().await.unwrap().is_some());
         assert_eq!(instances.has_member("newer"), older_member.is_some());
     }
 }

@@ -9,7 +9,8 @@ mod provocation;
 use chronik_supervisor::{FaultApi, KafkaError, Situation};
 
 use self::injection::Injection;
-use self::provocation::{Provocation, change_leader, fail_first_of_queue, needs_batch};
+pub(super) use self::provocation::needs_batch;
+use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
 use super::shared::{ATTEMPTS, for_each_output};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};

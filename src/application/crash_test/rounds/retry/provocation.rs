@@ -135,7 +135,7 @@ impl Provocation {
     }
 }
 
-pub(super) fn needs_batch(error: KafkaError) -> bool {
+pub(crate) fn needs_batch(error: KafkaError) -> bool {
     error.only == Some(RequestFeature::SeveralRecords)
 }
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use chronik_supervisor::FaultApi;
 
-use crate::crash_test::error::{Outcome, end_with, status_so_far};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
 use crate::crash_test::harness::Harness;
-use crate::crash_test::profile::OutputTopic;
+use crate::crash_test::profile::{OutputTopic, Trigger};
 use crate::round::RoundStatus;
 
 /// No relay can see the buffers of a service, which may just have been flushed. Faults that need them are repeated.
@@ -43,15 +43,19 @@ pub(super) async fn for_each_output(
     test: impl AsyncFn(&mut Harness<'_>, Option<&str>) -> Outcome,
 ) -> Outcome {
     let topics = harness.profile().output_topics.clone();
-    if topics.len() < 2 {
-        let only = topics.first().map(|topic| &*topic.name);
-        let topic = only.or(harness.checker().main_output()).map(str::to_owned);
-        return test(harness, topic.as_deref()).await;
+    match &topics[..] {
+        [] => {
+            let topic = harness.checker().main_output().map(str::to_owned);
+            return test(harness, topic.as_deref()).await;
+        }
+        [only] => return test_topic(harness, only, &test).await,
+        _ => {}
     }
     let mut statuses = Vec::new();
     for topic in &topics {
-        let is_main = harness.checker().main_output() == Some(&topic.name);
-        let outcome = test_with_trigger(harness, topic, &test).await;
+        let is_main =
+            harness.regular_output().or(harness.checker().main_output()) == Some(&topic.name);
+        let outcome = test_topic(harness, topic, &test).await;
         statuses.push(match status_so_far(outcome)? {
             RoundStatus::Missed(why) if !is_main => leave_out(harness, &topic.name, &why),
             status => status,
@@ -70,21 +74,35 @@ pub(super) async fn for_each_output(
     )
 }
 
-/// While a fault aims at a topic for dead letters, each wait for a produce request first causes a dead letter.
-async fn test_with_trigger(
+/// Runs `test`. For a dead-letter topic, it sets the trigger of Produce meanwhile, so that [`requests::wait_for_step`]
+/// causes a dead letter.
+async fn test_topic(
     harness: &mut Harness<'_>,
     topic: &OutputTopic,
     test: &impl AsyncFn(&mut Harness<'_>, Option<&str>) -> Outcome,
 ) -> Outcome {
-    let Some(trigger) = topic.trigger else {
+    let usual_triggers = harness.profile().triggers.clone();
+    let is_needed = |trigger: &Trigger| usual_triggers.get(&FaultApi::Produce) != Some(trigger);
+    let Some(trigger) = topic.trigger.filter(is_needed) else {
         return test(harness, Some(&topic.name)).await;
     };
-    let triggers = &mut harness.profile_mut().triggers;
-    let usual_triggers = triggers.clone();
-    triggers.insert(FaultApi::Produce, trigger);
+    harness
+        .profile_mut()
+        .triggers
+        .insert(FaultApi::Produce, trigger);
     let outcome = test(harness, Some(&topic.name)).await;
+    let has_missed = matches!(outcome, Err(RoundEnd::Status(RoundStatus::Missed(_))));
+    if has_missed || !harness.has_rare_producer() {
+        // The topic may be an ordinary one, which happened to get its first record during a fault.
+        harness.profile_mut().forget_trigger_of(&topic.name);
+    }
     harness.profile_mut().triggers = usual_triggers;
-    outcome
+    if !has_missed {
+        return outcome;
+    }
+    harness.release_all().await?;
+    harness.catch_up().await?;
+    test(harness, Some(&topic.name)).await
 }
 
 /// Gives up on a topic that a fault has missed. A correct service may write to it only rarely, or only after its start.

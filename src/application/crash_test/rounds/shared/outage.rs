@@ -93,7 +93,7 @@ pub(crate) async fn wait_for_reaction(
     let mut seen = before;
     let mut outputs = Outputs::Missing;
     while !attempts.are_enough(began.elapsed(), harness.plan().outage, outputs) {
-        let allows_dead_letters = allows_dead_letters(harness);
+        let allows_dead_letters = harness.plan().allows_dead_letters();
         // A check reads the stores, so it is made only if its result matters.
         let needs_check = allows_dead_letters || attempts.is_silent(began.elapsed());
         if needs_check && harness.has_all_outputs().await? {
@@ -119,8 +119,8 @@ pub(crate) async fn wait_for_reaction(
     Ok(attempts.next_expected().saturating_sub(began.elapsed()))
 }
 
-/// Waits for `--outage`, or until the service has exited more than `exits` times. That suits a fault whose requests only
-/// the client library retries.
+/// Waits for `--outage`, or until the service has exited more than `exits` times. Use this instead of
+/// [`wait_for_reaction`] if only the client library retries the failing request.
 pub(crate) async fn wait_for_exit_or_outage(harness: &mut Harness<'_>, exits: u32) -> Outcome {
     let has_exited = |harness: &Harness<'_>| harness.instances().exits > exits;
     harness
@@ -136,11 +136,6 @@ pub(crate) async fn wait_out_backoff(harness: &mut Harness<'_>, backoff: Duratio
         harness.pass_time(Load::Idle, ATTEMPT_WINDOW / 2).await?;
     }
     Ok(())
-}
-
-fn allows_dead_letters(harness: &Harness<'_>) -> bool {
-    let rules = &harness.plan().options.rules;
-    rules.iter().any(|rule| rule.outputs.len() > 1)
 }
 
 #[cfg(test)]

@@ -22,6 +22,13 @@ const LOST_MEMBERSHIP: [ResponseError; 5] = [
     ResponseError::FencedInstanceId,
 ];
 
+/// A held commit gets one of these instead if its transaction has timed out before another instance has taken over. Kafka
+/// Streams has a timeout of only 10 s.
+const FENCED_PRODUCER: [ResponseError; 2] = [
+    ResponseError::InvalidProducerEpoch,
+    ResponseError::ProducerFenced,
+];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Evidence {
     /// No evidence beyond the check of the rules, which passes only if there are inputs and outputs.
@@ -75,10 +82,14 @@ impl Evidence {
             Self::AbortedInputFetched => round.has_fetched_aborted_input(),
             Self::BadInputFetched => round.has_fetched_bad_input(),
             Self::OtherInstance => faults.any(|period| round.has_shared_work(period)),
-            Self::LostMembership => round.has_lost_membership(|_| true),
-            Self::RefusedCommit => round.has_lost_membership(|api| {
-                [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit].contains(&api)
-            }),
+            Self::LostMembership => round.has_error(&LOST_MEMBERSHIP, |_| true),
+            Self::RefusedCommit => [&LOST_MEMBERSHIP[..], &FENCED_PRODUCER]
+                .iter()
+                .any(|errors| {
+                    round.has_error(errors, |api| {
+                        [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit].contains(&api)
+                    })
+                }),
             Self::ProgressWithoutNode => round.down_times().any(|down| round.has_worked_in(&down)),
             Self::CommitWithoutNode => round.down_times().any(|down| {
                 let commits = &round.traffic().commits;
@@ -230,7 +241,7 @@ impl RoundTraffic<'_> {
         is_arrival && (has_rebalanced || !has_group)
     }
 
-    fn has_lost_membership(&self, is_relevant: impl Fn(FaultApi) -> bool) -> bool {
+    fn has_error(&self, errors: &[ResponseError], is_relevant: impl Fn(FaultApi) -> bool) -> bool {
         let mut incidents = self
             .traffic()
             .incidents
@@ -238,7 +249,7 @@ impl RoundTraffic<'_> {
             .filter(|incident| incident.at >= self.began);
         incidents.any(|incident| match incident.kind {
             IncidentKind::Error(api, code) => {
-                is_relevant(api) && LOST_MEMBERSHIP.iter().any(|error| error.code() == code)
+                is_relevant(api) && errors.iter().any(|error| error.code() == code)
             }
             IncidentKind::NoResponse | IncidentKind::Rebalance => false,
         })

@@ -283,3 +283,39 @@ impl RoundTraffic<'_> {
         successes.any(|success| success.at >= self.began)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_supervisor::traffic::Incident;
+
+    use super::*;
+
+    fn is_refused_commit(api: FaultApi, error: ResponseError) -> bool {
+        let mut recording = Recording::default();
+        recording.traffic.incidents.push(Incident {
+            client: 0,
+            at: Duration::ZERO,
+            kind: IncidentKind::Error(api, error.code()),
+        });
+        Evidence::RefusedCommit.is_in(&RoundTraffic {
+            recording: &recording,
+            began: Duration::ZERO,
+            dependency_failures: 0,
+        })
+    }
+
+    #[test]
+    fn a_commit_is_refused_if_its_member_or_its_producer_is_gone() {
+        use ResponseError::{InvalidProducerEpoch, NotCoordinator, UnknownMemberId};
+        assert!(is_refused_commit(FaultApi::OffsetCommit, UnknownMemberId));
+        assert!(is_refused_commit(
+            FaultApi::TxnOffsetCommit,
+            InvalidProducerEpoch
+        ));
+        assert!(!is_refused_commit(
+            FaultApi::TxnOffsetCommit,
+            NotCoordinator
+        ));
+        assert!(!is_refused_commit(FaultApi::Produce, InvalidProducerEpoch));
+    }
+}

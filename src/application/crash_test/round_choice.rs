@@ -24,8 +24,7 @@ pub(super) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
     pub has_member_commits: bool,
-    /// Whether a rule allows dead letters, and no fault is known yet that causes one in a topic.
-    pub lacks_dead_letters: bool,
+    pub dead_letters: DeadLetters,
     pub input: InputKind,
     pub has_one_partition: bool,
     pub allows_aborted_input: bool,
@@ -48,6 +47,29 @@ pub(super) enum DependencyUse {
     /// No message has passed a relay. The address is that of the first dependency.
     Bypassed(String),
     Relayed,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) enum DeadLetters {
+    /// No rule has several outputs.
+    #[default]
+    NotAllowed,
+    CauseUnknown,
+    /// A fault has made the service write to a dead-letter topic.
+    CauseKnown,
+}
+
+impl DeadLetters {
+    fn of(harness: &Harness<'_>) -> Self {
+        let topics = &harness.profile().output_topics;
+        if !harness.plan().allows_dead_letters() {
+            Self::NotAllowed
+        } else if topics.iter().any(|topic| topic.trigger.is_some()) {
+            Self::CauseKnown
+        } else {
+            Self::CauseUnknown
+        }
+    }
 }
 
 impl RoundChoice {
@@ -110,7 +132,8 @@ impl RoundChoice {
     fn waits_for_produce(&self, facts: &ServiceFacts) -> bool {
         let mut needs = self.only.iter().flat_map(|round| round.preconditions());
         needs.any(|need| need == Precondition::Step(FaultApi::Produce))
-            && (facts.lacks_dead_letters || !facts.steps.contains(&FaultApi::Produce))
+            && (facts.dead_letters == DeadLetters::CauseUnknown
+                || !facts.steps.contains(&FaultApi::Produce))
     }
 
     /// Decides a round that has tested nothing. If `--only` names the round, the verdict is unknown.
@@ -156,12 +179,7 @@ impl ServiceFacts {
                         .features
                         .contains(&(step, RequestFeature::MemberId))
                 }),
-            lacks_dead_letters: harness.plan().allows_dead_letters()
-                && harness
-                    .profile()
-                    .output_topics
-                    .iter()
-                    .all(|topic| topic.trigger.is_none()),
+            dead_letters: DeadLetters::of(harness),
             has_one_partition: !inputs.is_empty()
                 && inputs.keys().all(|partition| partition.index == 0),
             allows_aborted_input: harness

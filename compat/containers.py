@@ -229,7 +229,7 @@ def sink(binary, name):
         assert not project.running() and not docker("ps", "--all", "--quiet", TEST_CONTAINERS)
     assert result["data"], result
     with services.postgres() as url:
-        code, on_host = services.crash_test(binary, url, name)
+        code, on_host = services.crash_test(binary, url, [f"{name}.py"])
     assert test.returncode == code == (1 if services.FAILING_ROUNDS[name] else 0), result["data"]["text"]
     rounds = [[(round["round"], round["result"]) for round in data["rounds"]] for data in (result["data"], on_host)]
     assert rounds[0] == rounds[1], rounds

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from applications import EXAMPLES
-from registries import INSTALLED, need, once, run
+from registries import INSTALLED, PROGRAMS, need, once, run
 
 SINKS = EXAMPLES / "postgres"
 FAILING_ROUNDS = {
@@ -25,6 +25,8 @@ FAILING_ROUNDS = {
     "counts_once": None,
     "fixed": None,
 }
+# The variants of billing_database_and_topic.py, each with the round that finds it.
+DEAD_LETTER_MISTAKES = {"ignores-dead-letter": "produce-outage", "unawaited-letter": "kill-before-produce"}
 COUNT = "--expect=count(orders) == postgres:totals.orders"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
@@ -71,10 +73,10 @@ def packages():
     return folder
 
 
-def crash_test(binary, url, sink, *options, **variables):
-    """Returns the exit code and the verdict."""
+def crash_test(binary, url, program, *options, **variables):
+    """Runs the test on `program`, which is a Python file and its arguments. Returns the exit code and the verdict."""
     with tempfile.TemporaryDirectory(prefix="compat-") as report:
-        words = [binary, "crash-test", "--json", "--report", report, *options, "--", sys.executable, f"{sink}.py"]
+        words = [binary, "crash-test", "--json", "--report", report, *options, "--", sys.executable, *program]
         variables = os.environ | variables | {"DATABASE_URL": url, "PYTHONPATH": str(packages())}
         result = subprocess.run(words, cwd=SINKS, env=variables, capture_output=True, text=True, timeout=1200)
     data = json.loads(result.stdout)["data"]
@@ -86,8 +88,8 @@ def gets_its_verdict(binary, sink):
     options = [COUNT] if sink.startswith("counts") else []
     with postgres() as url:
         # The second test has the data of the first in its store.
-        assert crash_test(binary, url, sink, "--only=no-fault", *options)[0] == 0
-        code, data = crash_test(binary, url, sink, *options)
+        assert crash_test(binary, url, [f"{sink}.py"], "--only=no-fault", *options)[0] == 0
+        code, data = crash_test(binary, url, [f"{sink}.py"], *options)
     if failing := FAILING_ROUNDS[sink]:
         found = code, data["rounds"][-1]["round"], data["findings"][0]["kind"]
         assert found == (1, *failing), data["text"]
@@ -99,11 +101,23 @@ def dead_letters_need_a_rule(binary):
     """A guessed rule does not know the table of dead letters, so it must not blame the service."""
     with postgres() as url:
         guess = ["--dependency=DATABASE_URL", "--only=write-error"]
-        code, data = crash_test(binary, url, "dead_letters", *guess, CHRONIK_PROJECT="none")
+        code, data = crash_test(binary, url, ["dead_letters.py"], *guess, CHRONIK_PROJECT="none")
         assert code == 7 and "postgres:failed." in data["text"], data["text"]
         rule = "--expect=orders.id => postgres:invoices.order_id|postgres:failed.order_id"
-        code, data = crash_test(binary, url, "dead_letters", rule, "--only=write-error")
+        code, data = crash_test(binary, url, ["dead_letters.py"], rule, "--only=write-error")
         assert code == 0, data["text"]
+
+
+def faults_reach_dead_letters(binary, mistake, round_name):
+    """The round must hit the dead-letter topic, although the service's usual produce requests go to another topic."""
+    rules = ["--expect=orders -> invoices|dead", "--expect=orders -> postgres:seen.order_id|dead"]
+    options = ["--dependency=DATABASE_URL", *rules, f"--only={round_name}"]
+    for variant, expected in (mistake, (1, "fail")), ("correct", (0, "pass")):
+        program = [PROGRAMS / "services" / "billing_database_and_topic.py", variant]
+        with postgres() as url:
+            code, data = crash_test(binary, url, program, *options, CHRONIK_PROJECT="none")
+        results = {result["round"]: result["result"] for result in data["rounds"]}
+        assert (code, results.get(round_name)) == expected, data["text"]
 
 
 def cases(binary):
@@ -111,3 +125,5 @@ def cases(binary):
         for sink in FAILING_ROUNDS:
             yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)
         yield f"postgres/dead_letters run {number}", partial(dead_letters_need_a_rule, binary)
+        for mistake, round_name in DEAD_LETTER_MISTAKES.items():
+            yield f"postgres/{mistake} run {number}", partial(faults_reach_dead_letters, binary, mistake, round_name)

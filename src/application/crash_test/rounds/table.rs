@@ -227,8 +227,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "produce-outage",
-        description: "The writes to an output topic got a retriable error, until the service exited, wrote a dead letter, or had retried for the time of --outage. \
-            If the service wrote dead letters, a further outage failed those too. If it committed too early, the test killed it.",
+        description: "The writes to an output topic, and then those of any dead letters, kept failing with a retriable error. If the service committed too early, the test killed it.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,
@@ -238,8 +237,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "end-txn-outage",
-        description: "The commit of a transaction got a retriable error, until the service exited or had retried for the time of --outage. \
-            In the first outage the broker had committed the transaction, and in the second it had not.",
+        description: "The commit of a transaction kept failing with a retriable error. The broker had committed the transaction in the first outage, but not in the second.",
         needs: &[Step(EndTxn)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

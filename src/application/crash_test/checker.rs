@@ -148,13 +148,24 @@ impl Checker {
         batches
     }
 
-    /// The output topics of the rules to which the service has sent a batch since this time of the recording.
+    /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is the
+    /// output of a rule, or if the service also consumes it, as it does with a retry topic.
     pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {
-        let batches = &self.recording.traffic.batches;
-        batches
+        let traffic = &self.recording.traffic;
+        let consumed: BTreeSet<&str> = traffic
+            .commits
             .iter()
-            .filter(|batch| batch.sent >= since && self.recording.is_output(&batch.partition))
-            .map(|batch| &*batch.partition.topic)
+            .map(|commit| &*commit.partition.topic)
+            .collect();
+        traffic
+            .batches
+            .iter()
+            .filter(|batch| batch.sent >= since)
+            .map(|batch| &batch.partition)
+            .filter(|partition| {
+                self.recording.is_output(partition) || consumed.contains(&*partition.topic)
+            })
+            .map(|partition| &*partition.topic)
             .collect()
     }
 

@@ -60,6 +60,13 @@ impl ServiceProfile {
         }
     }
 
+    /// Whether the service has written to this topic without a fault.
+    pub(super) fn is_regular_output(&self, name: &str) -> bool {
+        self.output_topics
+            .iter()
+            .any(|topic| topic.name == name && topic.trigger.is_none())
+    }
+
     pub(super) fn is_for_dead_letters(&self, name: &str) -> bool {
         self.output_topics
             .iter()

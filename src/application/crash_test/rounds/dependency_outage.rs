@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_supervisor::DependencyFault;
 
 use super::shared::messages::{for_each_dependency, missed_dependency, record_fault};
-use super::shared::outage::{wait_for_reaction, wait_out_backoff};
+use super::shared::outage::{run_dependency_outage, wait_for_reaction};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -22,21 +22,33 @@ pub(super) async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Out
     let relay = harness.relays()[dependency].clone();
     let messages = relay.message_count();
     let failures = relay.failures();
+    run_dependency_outage(harness, dependency, async |harness| {
+        cut_off_until_reaction(harness, dependency).await
+    })
+    .await?;
+    if relay.message_count() == messages || relay.failures() == failures {
+        return Err(missed_dependency(harness, dependency));
+    }
+    Ok(())
+}
 
+/// Leaves the fault in place. Returns how long the service may still sleep before its next attempt.
+async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) -> Outcome<Duration> {
+    let relay = harness.relays()[dependency].clone();
+    let failures = relay.failures();
     record_fault(harness, dependency, DependencyFault::Down).await?;
     relay.cut_off();
     // With more inputs, the first attempts for those would look like retries.
     harness.feed(Input::Records(harness.feed_state().sample_count()))?;
     let backoff = wait_for_reaction(harness, |_| relay.failures(), failures).await?;
-    let outage = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval) + MOMENT;
-    harness.pass_time(Load::Steady, outage).await?;
-    relay.heal();
-    wait_out_backoff(harness, backoff).await?;
-    record_fault(harness, dependency, DependencyFault::Up).await?;
 
-    harness.catch_up().await?;
-    if relay.message_count() == messages || relay.failures() == failures {
-        return Err(missed_dependency(harness, dependency));
-    }
-    Ok(())
+    let under_load = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval);
+    harness.pass_time(Load::Steady, under_load).await?;
+    harness.pass_time(Load::Idle, MOMENT).await?;
+    // A service that has exited at the reset of its connection may still be starting.
+    let has_connected = |_: &Harness<'_>| relay.failures() > failures;
+    harness
+        .wait_for("a connection to the dependency", Load::Idle, has_connected)
+        .await?;
+    Ok(backoff)
 }

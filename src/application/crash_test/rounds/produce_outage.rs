@@ -1,23 +1,21 @@
 //! `produce-outage`: the writes to an output topic keep failing with a retriable error until the service reacts.
 //!
-//! Two reactions get a further outage. If the service has written dead letters, the writes of those fail too. If it has
-//! committed inputs whose outputs were still failing, it is killed at that point.
+//! Two reactions get a further outage. If the service has written dead letters, to a topic or to a dependency, the writes
+//! of those fail too. If it has committed inputs whose outputs were still failing, it is killed at that point.
 
 use std::time::Duration;
 
 use chronik_supervisor::traffic::SentBatch;
-use chronik_supervisor::{FaultApi, FaultId, KafkaError};
+use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_output;
-use super::shared::messages::batch_timeout;
-use super::shared::outage::{wait_for_reaction, wait_out_backoff};
+use super::shared::messages::{batch_timeout, record_fault};
+use super::shared::outage::{has_committed_early, wait_for_reaction, wait_out_backoff};
 use super::shared::requests::{feed_until_hit, missed};
-use crate::crash_test::checker::Checker;
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
-use crate::finding::FindingKind;
 
 const STEP: FaultApi = FaultApi::Produce;
 
@@ -25,44 +23,60 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_output(harness, test_output).await
 }
 
-/// The topics whose writes fail.
-struct FailingTopics<'a> {
+/// The writes that fail.
+struct FailingWrites<'a> {
     /// `None` means any topic.
     output: Option<&'a str>,
     /// For each earlier outage, the dead-letter topics to which the service wrote.
     dead_letters: Vec<Vec<String>>,
+    /// Whether the dependencies fail too, because the service writes its dead letters to a store.
+    has_dependencies: bool,
 }
 
 async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    let mut failing = FailingTopics {
+    let mut failing = FailingWrites {
         output,
         dead_letters: Vec::new(),
+        has_dependencies: false,
     };
     loop {
         let began = harness.environment().traffic().await?.now;
         let backoff = fail_until_reaction(harness, &failing).await?;
-        let has_dead_letters = harness.has_regular_step(STEP) && harness.has_all_outputs().await?;
-        let has_committed_early =
-            harness.has_committed() && harness.check().await?.has(FindingKind::MissingOutput);
+        let has_all_outputs = harness.has_all_outputs().await?;
+        let needs_kill = has_committed_early(harness).await?;
         // The service must first recover by itself, because a restart would hide a stall.
-        heal(harness, backoff).await?;
+        heal(harness, &failing, backoff).await?;
 
-        if has_committed_early {
+        if needs_kill {
             fail_until_reaction(harness, &failing).await?;
-            return harness.kill_and_restart().await;
+            harness.kill().await?;
+            release(harness, &failing).await?;
+            return harness.start().await.map(drop);
         }
-        let dead_letters = new_dead_letter_topics(harness.checker(), &failing, began);
-        if !has_dead_letters || dead_letters.is_empty() {
+        if !harness.has_regular_step(STEP) || failing.has_dependencies {
             return Ok(());
         }
-        failing.dead_letters.push(dead_letters);
+        let mut topics = other_written_topics(harness, &failing, began);
+        // A regular topic has taken dead letters only if it has made up for the failing one.
+        let alternatives = output.map(|output| harness.checker().alternatives_to(output));
+        topics.retain(|topic| {
+            let is_alternative = alternatives.iter().flatten().any(|other| other == topic);
+            !harness.profile().is_regular_output(topic) || (has_all_outputs && is_alternative)
+        });
+        if !topics.is_empty() {
+            failing.dead_letters.push(topics);
+        } else if has_all_outputs && !harness.relays().is_empty() {
+            failing.has_dependencies = true;
+        } else {
+            return Ok(());
+        }
     }
 }
 
 /// Leaves the faults in place. Returns how long the service may still sleep before its next attempt.
 async fn fail_until_reaction(
     harness: &mut Harness<'_>,
-    failing: &FailingTopics<'_>,
+    failing: &FailingWrites<'_>,
 ) -> Outcome<Duration> {
     let before = failures(harness);
     let began = harness.environment().traffic().await?.now;
@@ -77,7 +91,28 @@ async fn fail_until_reaction(
     } else {
         feed_until_failure(harness, outage, before).await?;
     }
+    if failing.has_dependencies {
+        return cut_off_dependencies(harness).await;
+    }
     wait_for_reaction(harness, failures, before).await
+}
+
+/// Call this when a produce request has failed. Before that, the service may need a dependency for its regular work.
+async fn cut_off_dependencies(harness: &mut Harness<'_>) -> Outcome<Duration> {
+    let before = harness.dependency_failures();
+    let exits = harness.instances().exits;
+    for (dependency, relay) in harness.relays().iter().enumerate() {
+        relay.cut_off();
+        record_fault(harness, dependency, DependencyFault::Down).await?;
+    }
+    // The outage is timed from the first dead letter, which comes when the producer gives up.
+    let within = MAX_OUTAGE_FACTOR * harness.plan().outage;
+    harness
+        .wait(Load::Idle, within, |harness| {
+            harness.dependency_failures() > before || harness.instances().exits > exits
+        })
+        .await?;
+    wait_for_reaction(harness, |harness| harness.dependency_failures(), before).await
 }
 
 async fn feed_until_failure(
@@ -101,19 +136,19 @@ async fn feed_until_failure(
     Ok(())
 }
 
-/// The dead-letter topics that do not fail yet, and have had a batch after the time `since` of the recording.
-fn new_dead_letter_topics(
-    checker: &Checker,
-    failing: &FailingTopics<'_>,
+/// The output topics that do not fail yet, and have had a batch after the time `since` of the recording.
+fn other_written_topics(
+    harness: &Harness<'_>,
+    failing: &FailingWrites<'_>,
     since: Duration,
 ) -> Vec<String> {
     let failed = failing.dead_letters.concat();
-    let written = checker.outputs_since(since);
-    failing
-        .output
+    let written = harness.checker().outputs_since(since);
+    written
         .into_iter()
-        .flat_map(|output| checker.alternatives_to(output))
-        .filter(|topic| written.contains(topic.as_str()) && !failed.contains(topic))
+        .filter(|topic| failing.output.is_some_and(|output| output != *topic))
+        .map(str::to_owned)
+        .filter(|topic| !failed.contains(topic))
         .collect()
 }
 
@@ -149,8 +184,18 @@ fn feed_each_partition_and_sample(harness: &mut Harness<'_>) -> Outcome {
     harness.feed(Input::Records(harness.feed_state().sample_count()))
 }
 
-async fn heal(harness: &mut Harness<'_>, backoff: Duration) -> Outcome {
+async fn release(harness: &Harness<'_>, failing: &FailingWrites<'_>) -> Outcome {
     harness.release_all().await?;
+    if failing.has_dependencies {
+        for dependency in 0..harness.relays().len() {
+            record_fault(harness, dependency, DependencyFault::Up).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn heal(harness: &mut Harness<'_>, failing: &FailingWrites<'_>, backoff: Duration) -> Outcome {
+    release(harness, failing).await?;
     wait_out_backoff(harness, backoff).await?;
     harness.catch_up().await
 }

@@ -12,7 +12,7 @@ use super::shared::messages::{
     MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
     record_fault, sweep_was_cut, try_without_tls,
 };
-use super::shared::outage::{wait_for_reaction, wait_out_backoff};
+use super::shared::outage::{run_dependency_outage, wait_for_reaction};
 use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -95,14 +95,14 @@ async fn reject_until_reaction(
 ) -> Outcome<bool> {
     let relay = harness.relays()[dependency].clone();
     let failures = relay.failures();
-    record_fault(harness, dependency, DependencyFault::RejectRepeatedly).await?;
-    relay.reject_each_like(statement);
-    harness.feed(Input::Sample(sample))?;
-    let backoff = wait_for_reaction(harness, |_| relay.failures(), failures).await?;
-    relay.heal();
-    wait_out_backoff(harness, backoff).await?;
-    record_fault(harness, dependency, DependencyFault::Up).await?;
-    harness.catch_up().await?;
+    run_dependency_outage(harness, dependency, async |harness| {
+        let before = relay.failures();
+        record_fault(harness, dependency, DependencyFault::RejectRepeatedly).await?;
+        relay.reject_each_like(statement.clone());
+        harness.feed(Input::Sample(sample))?;
+        wait_for_reaction(harness, |_| relay.failures(), before).await
+    })
+    .await?;
     Ok(relay.failures() > failures)
 }
 

@@ -11,6 +11,8 @@ pub(super) enum Mistake {
     SkipsIds(u64, u64),
     CommitsOnFetch,
     IgnoresFailedWrites,
+    /// It keeps a batch whose write has failed for the next flush, but commits it at once.
+    CommitsBufferedBatch,
     /// The store has no unique key.
     InsertsAgain,
     /// It marks a record as seen, and writes it with a second request.
@@ -33,6 +35,8 @@ pub(super) enum Mistake {
     CommitsBeforeDeadLetter,
     /// After a failure the process lives on, and no longer polls.
     StopsPolling,
+    /// It exits after a failure, and needs this many seconds for each start. That loses nothing.
+    ExitsAndStartsSlowly(u64),
     ReadsFirstPartition,
     EmptiesStoreAtStart,
     /// It skips a batch after this many failed attempts to write it, with a second between them.

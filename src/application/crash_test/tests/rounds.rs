@@ -52,6 +52,9 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("dependency-outage", SINK.with(IgnoresFailedWrites)),
         ("dependency-outage", SINK.with(GivesUpAfter(10))),
         ("write-error", SINK.with(GivesUpAfter(10))),
+        ("dependency-outage", SINK.with(CommitsBufferedBatch)),
+        ("dependency-outage", BALANCE.with(CommitsBufferedBatch)),
+        ("write-error", SINK.with(CommitsBufferedBatch)),
         ("produce-outage", AT_LEAST_ONCE.with(GivesUpAfter(10))),
         ("end-txn-outage", EXACTLY_ONCE.with(AssumesCommitAfter(10))),
         ("batch-too-large", AT_LEAST_ONCE.with(IgnoresFailedWrites)),
@@ -209,6 +212,15 @@ async fn a_longer_outage_finds_a_service_that_gives_up_later() {
     plan.outage = Duration::from_secs(40);
     let report = run_test(subject.service(), plan).await.unwrap();
     assert_eq!(results(&report), ["pass", "fail"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_waits_for_a_service_that_has_exited_and_starts_slowly() {
+    let subject = SINK.with(Mistake::ExitsAndStartsSlowly(10));
+    assert_eq!(
+        results(&subject.test(&["dependency-outage"]).await),
+        ["pass", "pass"]
+    );
 }
 
 #[test]

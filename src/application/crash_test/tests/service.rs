@@ -134,6 +134,9 @@ impl ServiceInstance {
         if self.has(Mistake::EmptiesStoreAtStart) {
             self.client.cluster.lock().stored_ids.clear();
         }
+        if let Some(Mistake::ExitsAndStartsSlowly(seconds)) = self.service.mistake {
+            sleep(Duration::from_secs(seconds)).await;
+        }
         self.abort_transaction();
         while !sigterm.is_cancelled() || self.has(Mistake::IgnoresSigterm) {
             let lease_end = self.positions.is_some().then(|| Instant::now() + LEASE);
@@ -148,6 +151,9 @@ impl ServiceInstance {
                     self.has(Mistake::RepeatsRefusedCommit) && failure == Failure::RefusedCommit;
                 if self.has(Mistake::StopsPolling) || hangs {
                     return sigterm.cancelled().await;
+                }
+                if let Some(Mistake::ExitsAndStartsSlowly(_)) = self.service.mistake {
+                    return;
                 }
                 self.recover_from(failure).await;
             }
@@ -281,6 +287,8 @@ impl ServiceInstance {
                     written = self.write(&batch).await;
                 }
             }
+        } else if written.is_err() && self.has(Mistake::CommitsBufferedBatch) {
+            self.batch = batch;
         } else if !self.has(Mistake::IgnoresFailedWrites) {
             written?;
         }

@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use chronik_supervisor::DependencyFault;
 use tokio::time::Instant;
 
-use super::messages::batch_timeout;
+use super::messages::{batch_timeout, record_fault};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MIN_ATTEMPTS};
+use crate::finding::FindingKind;
 use crate::round::SurvivedOutage;
 
 /// The failures within this time count as one attempt, because an attempt may have several requests.
@@ -117,6 +119,41 @@ pub(crate) async fn wait_for_reaction(
         });
     }
     Ok(attempts.next_expected().saturating_sub(began.elapsed()))
+}
+
+/// Runs an outage of a dependency, and lets the service catch up. `fail` injects the fault, leaves it in place, and
+/// returns the result of [`wait_for_reaction`].
+///
+/// A service that has committed too early may keep its records in memory, so it gets a second outage that ends with a kill.
+pub(crate) async fn run_dependency_outage(
+    harness: &mut Harness<'_>,
+    dependency: usize,
+    fail: impl AsyncFn(&mut Harness<'_>) -> Outcome<Duration>,
+) -> Outcome {
+    let backoff = fail(harness).await?;
+    let needs_kill = has_committed_early(harness).await?;
+    // The service must first recover by itself, because a restart would hide a stall.
+    harness.heal_dependencies();
+    wait_out_backoff(harness, backoff).await?;
+    record_fault(harness, dependency, DependencyFault::Up).await?;
+    harness.catch_up().await?;
+    if needs_kill {
+        fail(harness).await?;
+        harness.kill().await?;
+        record_fault(harness, dependency, DependencyFault::Up).await?;
+        harness.start().await?;
+        harness.catch_up().await?;
+    }
+    Ok(())
+}
+
+/// Whether the service has committed an input that does not have its output yet.
+pub(crate) async fn has_committed_early(harness: &mut Harness<'_>) -> Outcome<bool> {
+    if !harness.has_committed() {
+        return Ok(false);
+    }
+    let report = harness.check().await?;
+    Ok(report.has(FindingKind::MissingOutput) || report.has(FindingKind::WrongAmount))
 }
 
 /// Waits for `--outage`, or until the service has exited more than `exits` times. Use this instead of

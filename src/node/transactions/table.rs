@@ -10,7 +10,9 @@ use kafka_protocol::ResponseError;
 
 use super::limits;
 use super::records::{NO_EPOCH, TransactionState, TransactionValue, decode_key, transaction_key};
-use super::transaction::{Change, Ending, Initialization, Step, Transaction, TransactionResponse};
+use super::transaction::{
+    Change, Ending, Initialization, PendingChange, Step, Transaction, TransactionResponse,
+};
 use crate::coordinator::records::{LogRecord, RecordError};
 use crate::coordinator::{
     self, EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine, Timers,
@@ -183,7 +185,11 @@ impl TransactionTable {
         effects: &mut Effects,
     ) {
         if let Some(transaction) = self.by_id.get_mut(id) {
-            transaction.is_changing = true;
+            let next_state = change.as_ref().map(|change| change.value.state);
+            transaction.pending = Some(match next_state {
+                Some(TransactionState::Ongoing) => PendingChange::AddPartitions,
+                _ => PendingChange::Other,
+            });
         }
         self.timers.set_deadline(id, None);
         effects.writes.push(TransactionWrite {
@@ -246,7 +252,7 @@ impl TransactionTable {
         }
         let now_ms = effects.now.wall_ms;
         self.change(&markers.id, request, effects, |transaction| {
-            if transaction.is_changing {
+            if transaction.pending.is_some() {
                 return Err(ResponseError::ConcurrentTransactions);
             }
             if !transaction.is_ending() || markers.marker.outcome != Some(transaction.offset) {
@@ -317,7 +323,7 @@ impl StateMachine for TransactionTable {
         let is_changing = self
             .by_id
             .get(&id)
-            .is_some_and(|transaction| transaction.is_changing);
+            .is_some_and(|transaction| transaction.pending.is_some());
         match (value.transpose()?, self.by_id.get_mut(&id)) {
             (Some(value), Some(transaction)) => {
                 transaction.stored = value;

@@ -77,8 +77,14 @@ pub(crate) struct Transaction {
     /// The epoch that the last change replaced, if the same producer asked for it. A request with
     /// this epoch is a repetition. It is not in the log.
     last_epoch: i16,
-    /// Whether a change is being stored. After an error, it is stored again, so this stays true.
-    pub is_changing: bool,
+    /// The change that is being stored. After an error, it is stored again, so it stays pending.
+    pub pending: Option<PendingChange>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PendingChange {
+    AddPartitions,
+    Other,
 }
 
 impl Transaction {
@@ -106,7 +112,7 @@ impl Transaction {
             stored: record,
             offset,
             last_epoch: NO_EPOCH,
-            is_changing: false,
+            pending: None,
         }
     }
 
@@ -116,7 +122,7 @@ impl Transaction {
             stored: change.value,
             offset,
             last_epoch: change.last_epoch,
-            is_changing: false,
+            pending: None,
         };
     }
 
@@ -137,7 +143,7 @@ impl Transaction {
         request: &Initialization,
         now_ms: i64,
     ) -> Result<Step, ResponseError> {
-        if self.is_changing {
+        if self.pending.is_some() {
             return Err(ResponseError::ConcurrentTransactions);
         }
         if !request.known.is_none_or(|known| self.is_current(known)) {
@@ -273,15 +279,18 @@ impl Transaction {
 
     /// Checks that `partition`, given as topic name and index, is part of the producer's open transaction (KIP-890).
     /// Fails with `TransactionAbortable` if it is not. Also fails if the producer id or epoch is wrong, or while the
-    /// coordinator is updating or ending the transaction.
+    /// coordinator is ending the transaction or changing its producer.
     pub(crate) fn verify(
         &self,
         producer: Producer,
         partition: &(String, i32),
     ) -> Result<(), ResponseError> {
-        self.check_settled()?;
-        self.check_producer(producer)?;
         let is_known = self.stored.partitions.contains(partition);
+        // A producer writes to one partition while it adds the next. An error would make librdkafka abort.
+        if !is_known || self.pending != Some(PendingChange::AddPartitions) {
+            self.check_settled()?;
+        }
+        self.check_producer(producer)?;
         is_known
             .then_some(())
             .ok_or(ResponseError::TransactionAbortable)
@@ -290,7 +299,7 @@ impl Transaction {
     /// Fails while a change is being stored or markers are being written. Checked before the producer,
     /// which may have its next epoch or id already (KAFKA-18660): it has to wait, not to stop.
     fn check_settled(&self) -> Result<(), ResponseError> {
-        let is_settled = !self.is_changing && !self.is_ending();
+        let is_settled = self.pending.is_none() && !self.is_ending();
         is_settled
             .then_some(())
             .ok_or(ResponseError::ConcurrentTransactions)
@@ -324,7 +333,7 @@ impl Transaction {
             loss.is_some_and(|loss| loss.at_ms >= self.stored.started_at)
         };
         self.stored.state == TransactionState::Ongoing
-            && !self.is_changing
+            && self.pending.is_none()
             && producer == self.producer()
             && self.stored.partitions.iter().any(has_later_loss)
     }

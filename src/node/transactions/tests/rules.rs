@@ -261,6 +261,28 @@ fn an_unused_transactional_id_expires() {
 }
 
 #[test]
+fn a_partition_is_verified_while_another_is_being_added_but_not_while_the_transaction_ends() {
+    let mut bench = Bench::new();
+    let producer = bench.session();
+    bench.add(producer, 0).unwrap();
+    let verify = |bench: &Bench, index| {
+        let transaction = bench.table.get("t").unwrap();
+        transaction.verify(producer, &("a".to_owned(), index))
+    };
+    let busy = Err(ResponseError::ConcurrentTransactions);
+
+    // A failed write stays pending until it is retried.
+    bench.failure = Some(Failure::Lost);
+    bench.add(producer, 1).unwrap_err();
+    assert_eq!([verify(&bench, 0), verify(&bench, 1)], [Ok(()), busy]);
+    bench.retry();
+
+    bench.failure = Some(Failure::Lost);
+    bench.end_classic(producer, Commit).unwrap_err();
+    assert_eq!(verify(&bench, 0), busy);
+}
+
+#[test]
 fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
     let mut bench = Bench::new();
     let init = bench.initialization(None);

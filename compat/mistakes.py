@@ -20,6 +20,8 @@ ONCE = "orders => invoices"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
 JOBS = 6
+# The variants of billing_dead_letters.py that `produce-outage` finds.
+DEAD_LETTER_MISTAKES = ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"]
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {
     "assumes-abort": "end-txn-outage",
@@ -123,7 +125,7 @@ def cases(binary):
         for mistake in MISTAKES:
             for side in "bug", "fixed":
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
-        for variant in "correct", "ignores-dead-letter", "ignores-flush", "ignores-shipment", "unawaited-letter":
+        for variant in "correct", *DEAD_LETTER_MISTAKES:
             yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

@@ -26,7 +26,12 @@ FAILING_ROUNDS = {
     "fixed": None,
 }
 # The variants of billing_database_and_topic.py, each with the round that finds it.
-DEAD_LETTER_MISTAKES = {"ignores-dead-letter": "produce-outage", "unawaited-letter": "kill-before-produce"}
+DEAD_LETTER_MISTAKES = {
+    "ignores-retry": "produce-outage",
+    "ignores-dead-letter": "produce-outage",
+    "ignores-failed-row": "produce-outage",
+    "unawaited-letter": "kill-before-produce",
+}
 COUNT = "--expect=count(orders) == postgres:totals.orders"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
@@ -108,16 +113,16 @@ def dead_letters_need_a_rule(binary):
         assert code == 0, data["text"]
 
 
-def faults_reach_dead_letters(binary, mistake, round_name):
-    """The round must hit the dead-letter topic, although the service's usual produce requests go to another topic."""
-    rules = ["--expect=orders -> invoices|dead", "--expect=orders -> postgres:seen.order_id|dead"]
-    options = ["--dependency=DATABASE_URL", *rules, f"--only={round_name}"]
-    for variant, expected in (mistake, (1, "fail")), ("correct", (0, "pass")):
-        program = [PROGRAMS / "services" / "billing_database_and_topic.py", variant]
-        with postgres() as url:
-            code, data = crash_test(binary, url, program, *options, CHRONIK_PROJECT="none")
-        results = {result["round"]: result["result"] for result in data["rounds"]}
-        assert (code, results.get(round_name)) == expected, data["text"]
+def faults_reach_dead_letters(binary, variant, round_name):
+    """The round must hit each place for dead letters, although the service's usual outputs go elsewhere."""
+    rules = ["orders -> invoices|dead|postgres:failed.order_id", "orders -> postgres:seen.order_id|dead"]
+    options = ["--dependency=DATABASE_URL", "--topic=retry", *(f"--expect={rule}" for rule in rules)]
+    program = [PROGRAMS / "services" / "billing_database_and_topic.py", variant]
+    with postgres() as url:
+        code, data = crash_test(binary, url, program, *options, f"--only={round_name}", CHRONIK_PROJECT="none")
+    results = {result["round"]: result["result"] for result in data["rounds"]}
+    expected = (0, "pass") if variant == "correct" else (1, "fail")
+    assert (code, results.get(round_name)) == expected, data["text"]
 
 
 def cases(binary):
@@ -125,5 +130,7 @@ def cases(binary):
         for sink in FAILING_ROUNDS:
             yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)
         yield f"postgres/dead_letters run {number}", partial(dead_letters_need_a_rule, binary)
-        for mistake, round_name in DEAD_LETTER_MISTAKES.items():
-            yield f"postgres/{mistake} run {number}", partial(faults_reach_dead_letters, binary, mistake, round_name)
+        twins = {("correct", round_name) for round_name in DEAD_LETTER_MISTAKES.values()}
+        for variant, round_name in [*DEAD_LETTER_MISTAKES.items(), *sorted(twins)]:
+            case = partial(faults_reach_dead_letters, binary, variant, round_name)
+            yield f"{round_name}/{variant} run {number}", case

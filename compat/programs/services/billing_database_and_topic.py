@@ -1,8 +1,11 @@
-"""Stores each order in PostgreSQL and writes an invoice. If the database fails, it writes a dead letter instead.
+"""Stores each order in PostgreSQL, and writes an invoice for it.
 
-An argument adds a mistake:
+If the database fails, the order goes to the topic `retry`, which the service also reads, and from there to the topic
+`dead`. If the invoice fails, the order goes to the table `failed`. An argument adds a mistake:
 
+ignores-retry        commits an order although its record for `retry` has failed
 ignores-dead-letter  commits an order although its dead letter has failed
+ignores-failed-row   commits an order although its row for `failed` has failed
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
 
@@ -16,12 +19,12 @@ CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
 
 
-def store(orders):
-    """Returns whether the database has all the orders."""
+def store(table, orders):
+    """Returns whether the table has all the orders."""
     try:
         with psycopg.connect(os.environ["DATABASE_URL"]) as database:
             ids = [int(order.key()) for order in orders]
-            database.execute("insert into seen select unnest(%s::bigint[]) on conflict do nothing", [ids])
+            database.execute(f"insert into {table} select unnest(%s::bigint[]) on conflict do nothing", [ids])
     except psycopg.Error as error:
         print("the database has failed:", error, file=sys.stderr)
         return False
@@ -37,19 +40,27 @@ def send(topic, orders):
     return not any(errors)
 
 
+def bill(topic, orders):
+    """Returns whether the orders, which came from `topic`, may be committed."""
+    if store("seen", orders):
+        return send("invoices", orders) or store("failed", orders) or "ignores-failed-row" in sys.argv
+    if topic == "orders":
+        return send("retry", orders) or "ignores-retry" in sys.argv
+    if "unawaited-letter" in sys.argv:
+        for order in orders:
+            producer.produce("dead", order.value(), order.key())
+        return True
+    return send("dead", orders) or "ignores-dead-letter" in sys.argv
+
+
 consumer = Consumer(CLUSTER | GROUP)
 producer = Producer(CLUSTER | {"enable.idempotence": True, "delivery.timeout.ms": 8000})
-consumer.subscribe(["orders"])
+consumer.subscribe(["orders", "retry"])
 while True:
-    if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
-        if store(orders):
-            if not send("invoices", orders):
-                sys.exit("an invoice has failed")
-        elif "unawaited-letter" in sys.argv:
-            for order in orders:
-                producer.produce("dead", order.value(), order.key())
-        elif not send("dead", orders) and "ignores-dead-letter" not in sys.argv:
-            sys.exit("a dead letter has failed")
+    if messages := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
+        for topic in {message.topic() for message in messages}:
+            if not bill(topic, [message for message in messages if message.topic() == topic]):
+                sys.exit("a write has failed")
         try:
             consumer.commit(asynchronous=False)
         except KafkaException as error:

@@ -3,6 +3,7 @@
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
+one-by-one           like ignores-dead-letter, but takes one order at a time, which outlasts the first outage
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
 
@@ -16,6 +17,7 @@ GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.co
 # With ignores-flush, no send fails during the outage. So only a kill loses the records.
 DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
+BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
 
 
 def send(topic, records):
@@ -33,12 +35,12 @@ producer = Producer({**CLUSTER, "enable.idempotence": True, "delivery.timeout.ms
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
-    if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
+    if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         failed = send("invoices", orders)
         if "unawaited-letter" in sys.argv:
             for record in failed:
                 background_producer.produce("dead", record.value(), record.key())
-        elif send("dead", failed) and "ignores-dead-letter" not in sys.argv:
+        elif send("dead", failed) and sys.argv[1] not in ("ignores-dead-letter", "one-by-one"):
             sys.exit("a dead letter has failed")
         if "ignores-shipment" in sys.argv:
             send("shipments", orders)

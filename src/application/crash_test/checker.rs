@@ -204,6 +204,14 @@ impl Checker {
             .collect()
     }
 
+    /// Whether a rule joins the output `topic` to a store with `|`.
+    pub(super) fn has_store_as_alternative_to(&self, topic: &str) -> bool {
+        let is_topic = |side: &Side| side.topic(|name| name == topic) == Some(topic);
+        self.options.rules.iter().any(|rule| {
+            rule.outputs.iter().any(is_topic) && rule.outputs.iter().any(Side::is_store)
+        })
+    }
+
     /// For each rule with `in order`, its output topic with the most batches.
     pub(super) fn ordered_outputs(&self) -> BTreeSet<String> {
         let batches = self.output_batches();

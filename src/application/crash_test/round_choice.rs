@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use chronik_supervisor::{FaultApi, RequestFeature};
 
-use super::dependency::DependencyRelay;
 use super::harness::Harness;
 use super::rounds::{Precondition, Round, Selection};
 use crate::finding::FindingKind;
@@ -163,11 +162,6 @@ pub(super) fn remaining(done: &[RoundResult]) -> impl Iterator<Item = Round> {
 impl ServiceFacts {
     pub(super) fn of(harness: &Harness<'_>) -> Self {
         let inputs = harness.checker().input_ends();
-        let messages: u64 = harness
-            .relays()
-            .iter()
-            .map(DependencyRelay::message_count)
-            .sum();
         Self {
             steps: harness.activity().steps.clone(),
             has_member_commits: [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
@@ -194,7 +188,7 @@ impl ServiceFacts {
             },
             dependencies: match harness.plan().dependencies.first() {
                 None => DependencyUse::NoneNamed,
-                Some(_) if messages > 0 => DependencyUse::Relayed,
+                Some(_) if harness.dependency_messages() > 0 => DependencyUse::Relayed,
                 Some(first) => DependencyUse::Bypassed(first.address()),
             },
         }

@@ -191,6 +191,10 @@ impl<'a> Harness<'a> {
         self.relays.iter().for_each(DependencyRelay::heal);
     }
 
+    pub(super) fn dependency_messages(&self) -> u64 {
+        self.relays.iter().map(DependencyRelay::message_count).sum()
+    }
+
     /// The connections and requests to dependencies that faults have failed so far.
     pub(super) fn dependency_failures(&self) -> u64 {
         self.relays.iter().map(DependencyRelay::failures).sum()

@@ -14,7 +14,10 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
         return harness.kill_and_restart().await;
     }
     if step == FaultApi::Produce {
-        return for_each_output(harness, async |harness, _| kill_before_response(harness, step).await).await;
+        return for_each_output(harness, async |harness, _| {
+            kill_before_response(harness, step).await
+        })
+        .await;
     }
     // A sink may write while its commit is under way, and no relay holds that write.
     let races = step == FaultApi::OffsetCommit && harness.regular_output().is_none();

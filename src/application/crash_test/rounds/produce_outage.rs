@@ -33,6 +33,47 @@ struct FailingWrites<'a> {
     has_dependencies: bool,
 }
 
+/// What the service did during one outage.
+struct EndedOutage {
+    /// A time of the recording.
+    began: Duration,
+    has_all_outputs: bool,
+    has_used_dependency: bool,
+}
+
+impl FailingWrites<'_> {
+    /// Adds the place to which the service wrote its dead letters during `outage`. Returns whether there is a new one.
+    fn add_dead_letters(&mut self, harness: &Harness<'_>, outage: &EndedOutage) -> bool {
+        let Some(output) = self.output else {
+            return false;
+        };
+        if !harness.has_regular_step(STEP) || self.has_dependencies {
+            return false;
+        }
+        let checker = harness.checker();
+        let failed = self.dead_letters.concat();
+        let alternatives = checker.alternatives_to(output);
+        // A regular topic has taken dead letters only if it has made up for the failing one.
+        let has_dead_letters = |topic: &String| {
+            !harness.profile().is_regular_output(topic)
+                || (outage.has_all_outputs && alternatives.contains(topic))
+        };
+        let topics: Vec<String> = checker
+            .outputs_since(outage.began)
+            .into_iter()
+            .map(str::to_owned)
+            .filter(|topic| topic != output && !failed.contains(topic) && has_dead_letters(topic))
+            .collect();
+        if !topics.is_empty() {
+            self.dead_letters.push(topics);
+            return true;
+        }
+        self.has_dependencies =
+            outage.has_used_dependency && checker.has_store_as_alternative_to(output);
+        self.has_dependencies
+    }
+}
+
 async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let mut failing = FailingWrites {
         output,
@@ -41,8 +82,13 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
     };
     loop {
         let began = harness.environment().traffic().await?.now;
+        let messages = harness.dependency_messages();
         let backoff = fail_until_reaction(harness, &failing).await?;
-        let has_all_outputs = harness.has_all_outputs().await?;
+        let outage = EndedOutage {
+            began,
+            has_all_outputs: harness.has_all_outputs().await?,
+            has_used_dependency: harness.dependency_messages() > messages,
+        };
         let needs_kill = has_committed_early(harness).await?;
         // The service must first recover by itself, because a restart would hide a stall.
         heal(harness, &failing, backoff).await?;
@@ -53,21 +99,7 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             release(harness, &failing).await?;
             return harness.start().await.map(drop);
         }
-        if !harness.has_regular_step(STEP) || failing.has_dependencies {
-            return Ok(());
-        }
-        let mut topics = other_written_topics(harness, &failing, began);
-        // A regular topic has taken dead letters only if it has made up for the failing one.
-        let alternatives = output.map(|output| harness.checker().alternatives_to(output));
-        topics.retain(|topic| {
-            let is_alternative = alternatives.iter().flatten().any(|other| other == topic);
-            !harness.profile().is_regular_output(topic) || (has_all_outputs && is_alternative)
-        });
-        if !topics.is_empty() {
-            failing.dead_letters.push(topics);
-        } else if has_all_outputs && !harness.relays().is_empty() {
-            failing.has_dependencies = true;
-        } else {
+        if !failing.add_dead_letters(harness, &outage) {
             return Ok(());
         }
     }
@@ -136,22 +168,6 @@ async fn feed_until_failure(
     Ok(())
 }
 
-/// The output topics that do not fail yet, and have had a batch after the time `since` of the recording.
-fn other_written_topics(
-    harness: &Harness<'_>,
-    failing: &FailingWrites<'_>,
-    since: Duration,
-) -> Vec<String> {
-    let failed = failing.dead_letters.concat();
-    let written = harness.checker().outputs_since(since);
-    written
-        .into_iter()
-        .filter(|topic| failing.output.is_some_and(|output| output != *topic))
-        .map(str::to_owned)
-        .filter(|topic| !failed.contains(topic))
-        .collect()
-}
-
 /// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording.
 async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Duration) -> Outcome {
     let deadline = since + batch_timeout(harness) + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
@@ -194,7 +210,11 @@ async fn release(harness: &Harness<'_>, failing: &FailingWrites<'_>) -> Outcome 
     Ok(())
 }
 
-async fn heal(harness: &mut Harness<'_>, failing: &FailingWrites<'_>, backoff: Duration) -> Outcome {
+async fn heal(
+    harness: &mut Harness<'_>,
+    failing: &FailingWrites<'_>,
+    backoff: Duration,
+) -> Outcome {
     release(harness, failing).await?;
     wait_out_backoff(harness, backoff).await?;
     harness.catch_up().await

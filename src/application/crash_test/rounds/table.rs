@@ -227,7 +227,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "produce-outage",
-        description: "The writes to an output topic, and then those of any dead letters, kept failing with a retriable error. If the service committed too early, the test killed it.",
+        description: "The writes to an output topic, and then those of any dead letters, kept failing with a retriable error.",
         needs: &[Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

@@ -14,7 +14,7 @@ use super::load_control::{LoadControl, LoadDecision};
 use super::scenario_run::ScenarioRun;
 use crate::error::ScenarioError;
 use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
-use crate::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
+use crate::metrics::{is_source_down, reached_offsets, readable_offsets};
 use crate::workload::{LoadProfile, LoadTopic, Workload};
 
 const DRAINED: &str = "every record is acked or rejected";
@@ -257,7 +257,7 @@ impl ScenarioRun {
         match self.drain(&is_ending).await {
             Ok(()) => {
                 self.expect(DRAINED, Ok(()));
-                let goals = self.consumer_goals(&is_ending, |acked| acked.last().copied());
+                let goals = self.consumer_goals(&is_ending, GoalKind::LastRecord);
                 self.consumers_reach("the last record", &goals).await?;
             }
             // No wait follows: the groups of aborted processors would seem to starve in it.
@@ -299,8 +299,7 @@ impl ScenarioRun {
     ///
     /// A timeout is recorded as a failed check instead of being returned, so that the scenario continues.
     pub(crate) async fn wait_for_consumers(&self, since: Micros) -> Result<(), ScenarioError> {
-        let first = |acked: &[OffsetAtTime]| acked.iter().find(|ack| ack.at >= since).copied();
-        let mut goals = self.consumer_goals(|_| true, first);
+        let mut goals = self.consumer_goals(|_| true, GoalKind::NewRecord { since });
         let is_excepted = |goal: &Goal| {
             self.blocked
                 .iter()
@@ -319,12 +318,8 @@ impl ScenarioRun {
         self.consumers_reach("a new record", &goals).await
     }
 
-    /// A goal for each consumer and group of some topics. `choose` selects it from the acked batches.
-    fn consumer_goals(
-        &self,
-        is_selected: impl Fn(u32) -> bool,
-        choose: impl Fn(&[OffsetAtTime]) -> Option<OffsetAtTime>,
-    ) -> Vec<Goal> {
+    /// A goal for each consumer and group of some topics.
+    fn consumer_goals(&self, is_selected: impl Fn(u32) -> bool, kind: GoalKind) -> Vec<Goal> {
         let goals = self
             .workloads
             .iter()
@@ -334,11 +329,17 @@ impl ScenarioRun {
                 let recorder = &self.context.recorder;
                 let acked =
                     recorder.with_history(|history| readable_offsets(history, client, partition));
-                let end = choose(&acked).map_or(0, |position| position.end);
+                let ack = match kind {
+                    GoalKind::NewRecord { since } => acked.iter().find(|ack| ack.at >= since),
+                    GoalKind::LastRecord => acked.last(),
+                };
+                let end = ack.map_or(0, |ack| ack.end);
                 Goal {
                     client,
                     partition,
                     end: end.min(self.required_end_offset(partition)),
+                    acked_at: ack.map(|ack| ack.at).unwrap_or_default(),
+                    kind,
                 }
             });
         goals.collect()
@@ -350,7 +351,8 @@ impl ScenarioRun {
             self.context.recorder.with_history(|history| {
                 goals.iter().enumerate().find_map(|(place, goal)| {
                     let at = goal.position(history);
-                    (at < goal.end).then(|| ((place, at), goal.describe(history, at)))
+                    (!goal.is_reached(history, at))
+                        .then(|| ((place, at), goal.describe(history, at)))
                 })
             })
         };
@@ -399,9 +401,37 @@ struct Goal {
     client: LoadClient,
     partition: TopicPartition,
     end: i64,
+    /// When the record before `end` became readable.
+    acked_at: Micros,
+    kind: GoalKind,
+}
+
+#[derive(Clone, Copy)]
+enum GoalKind {
+    /// A record that was acked at or after this time.
+    NewRecord {
+        since: Micros,
+    },
+    LastRecord,
 }
 
 impl Goal {
+    /// A broker that has lost acked records gives lower offsets to newer ones. Such a record is a new one, too. Otherwise
+    /// the wait would last until the load has filled the log up to the lost offset.
+    fn is_reached(&self, history: &History, at: i64) -> bool {
+        let mut newer_offsets = history
+            .attempts
+            .iter()
+            .rev()
+            .take_while(|attempt| attempt.answered >= self.acked_at)
+            .filter(|attempt| {
+                attempt.partition == self.partition && attempt.intended > self.acked_at
+            })
+            .filter_map(|attempt| attempt.acked_offset());
+        let takes_newer = matches!(self.kind, GoalKind::NewRecord { .. });
+        at >= self.end || (takes_newer && newer_offsets.any(|offset| offset < at))
+    }
+
     fn position(&self, history: &History) -> i64 {
         let newest = reached_offsets(history, self.client, self.partition).next_back();
         newest.map_or(0, |position| position.end)

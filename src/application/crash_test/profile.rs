@@ -17,6 +17,8 @@ pub(super) struct ServiceProfile {
     pub commit_interval: Duration,
     /// The output topics to which the test can make the service write.
     pub output_topics: Vec<OutputTopic>,
+    /// Whether the records of the first round have caused a request to a dependency.
+    pub uses_dependencies_regularly: bool,
     pub second_instance: SecondInstance,
     /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
     pub triggers: BTreeMap<FaultApi, Trigger>,

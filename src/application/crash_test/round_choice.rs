@@ -45,7 +45,27 @@ pub(super) enum DependencyUse {
     NoneNamed,
     /// No message has passed a relay. The address is that of the first dependency.
     Bypassed(String),
+    /// Ordinary records go to a topic, and cause no request. A rule allows dead letters in a store.
+    OnlyDeadLetters,
     Relayed,
+}
+
+impl DependencyUse {
+    fn of(harness: &Harness<'_>) -> Self {
+        let Some(first) = harness.plan().dependencies.first() else {
+            return Self::NoneNamed;
+        };
+        let has_dead_letter_store = |topic| harness.checker().has_store_as_alternative_to(topic);
+        if harness.dependency_messages() == 0 {
+            Self::Bypassed(first.address())
+        } else if !harness.profile().uses_dependencies_regularly
+            && harness.regular_output().is_some_and(has_dead_letter_store)
+        {
+            Self::OnlyDeadLetters
+        } else {
+            Self::Relayed
+        }
+    }
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -186,11 +206,7 @@ impl ServiceFacts {
                 None if harness.feed_state().has_schema() => InputKind::WithSchema,
                 None => InputKind::Plain,
             },
-            dependencies: match harness.plan().dependencies.first() {
-                None => DependencyUse::NoneNamed,
-                Some(_) if harness.dependency_messages() > 0 => DependencyUse::Relayed,
-                Some(first) => DependencyUse::Bypassed(first.address()),
-            },
+            dependencies: DependencyUse::of(harness),
         }
     }
 
@@ -233,6 +249,9 @@ impl ServiceFacts {
                 DependencyUse::Bypassed(address) => Missed(format!(
                     "nothing passed the relay to {address}: the service must take the address from the variable that --dependency names. With --dependency 5433:5432, it must connect to port 5433"
                 )),
+                DependencyUse::OnlyDeadLetters => NotTested(
+                    "the service needs its dependency only for dead letters, and only produce-outage makes those writes fail".into(),
+                ),
                 DependencyUse::Relayed => return None,
             },
             _ => return None,
@@ -299,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dependency_that_the_service_bypasses_makes_its_rounds_unknown() {
+    fn the_rounds_for_a_dependency_run_only_if_ordinary_records_reach_it() {
         let result = |dependencies| {
             results(
                 &RoundChoice::default(),
@@ -312,6 +331,7 @@ mod tests {
         };
         assert_eq!(result(DependencyUse::NoneNamed), None);
         assert_eq!(result(DependencyUse::Relayed), Some("pass"));
+        assert_eq!(result(DependencyUse::OnlyDeadLetters), Some("untested"));
         assert_eq!(
             result(DependencyUse::Bypassed("db:1".into())),
             Some("unknown")

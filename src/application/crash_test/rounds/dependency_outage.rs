@@ -36,6 +36,7 @@ pub(super) async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Out
 async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) -> Outcome<Duration> {
     let relay = harness.relays()[dependency].clone();
     let failures = relay.failures();
+    let exits = harness.instances().exits;
     record_fault(harness, dependency, DependencyFault::Down).await?;
     relay.cut_off();
     // With more inputs, the first attempts for those would look like retries.
@@ -45,10 +46,12 @@ async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) ->
     let under_load = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval);
     harness.pass_time(Load::Steady, under_load).await?;
     harness.pass_time(Load::Idle, MOMENT).await?;
-    // A service that has exited at the reset of its connection may still be starting.
-    let has_connected = |_: &Harness<'_>| relay.failures() > failures;
-    harness
-        .wait_for("a connection to the dependency", Load::Idle, has_connected)
-        .await?;
+    if harness.instances().exits > exits {
+        // The service has exited at the reset of its connection, and may still be starting.
+        let has_connected = |_: &Harness<'_>| relay.failures() > failures;
+        harness
+            .wait_for("a connection to the dependency", Load::Idle, has_connected)
+            .await?;
+    }
     Ok(backoff)
 }

@@ -18,6 +18,7 @@ const WARM_UP: Duration = Duration::from_secs(2);
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     let began = Instant::now();
     let fed_before = harness.feed_state().last;
+    let messages_before = harness.dependency_messages();
     harness.feed(Input::Records(harness.feed_state().sample_count()))?;
     let caught_up = harness.catch_up().await;
     if let Err(RoundEnd::Status(_)) = caught_up {
@@ -36,6 +37,8 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     // recorded. Later rounds aim their faults at those requests, and need a service that has caught up.
     harness.wait_for_rules().await?;
     harness.note_new_output_topics(Duration::ZERO, None);
+    harness.profile_mut().uses_dependencies_regularly =
+        harness.dependency_messages() > messages_before;
     Ok(())
 }
 

@@ -26,7 +26,7 @@ FAILING_ROUNDS = {
     "fixed": None,
 }
 # The variants of billing_database_and_topic.py, each with the round that finds it.
-DEAD_LETTER_MISTAKES = {
+DEAD_LETTER_ROUNDS = {
     "ignores-retry": "produce-outage",
     "ignores-dead-letter": "produce-outage",
     "ignores-failed-row": "produce-outage",
@@ -116,7 +116,9 @@ def dead_letters_need_a_rule(binary):
 def faults_reach_dead_letters(binary, variant, round_name):
     """The round must hit each place for dead letters, although the service's usual outputs go elsewhere."""
     rules = ["orders -> invoices|dead|postgres:failed.order_id", "orders -> postgres:seen.order_id|dead"]
-    options = ["--dependency=DATABASE_URL", "--topic=retry", *(f"--expect={rule}" for rule in rules)]
+    # The service may commit an order once that is in the topic `retry`.
+    options = ["--dependency=DATABASE_URL", "--topic=retry", "--allow=early-commit"]
+    options += [f"--expect={rule}" for rule in rules]
     program = [PROGRAMS / "services" / "billing_database_and_topic.py", variant]
     with postgres() as url:
         code, data = crash_test(binary, url, program, *options, f"--only={round_name}", CHRONIK_PROJECT="none")
@@ -130,7 +132,7 @@ def cases(binary):
         for sink in FAILING_ROUNDS:
             yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)
         yield f"postgres/dead_letters run {number}", partial(dead_letters_need_a_rule, binary)
-        twins = {("correct", round_name) for round_name in DEAD_LETTER_MISTAKES.values()}
-        for variant, round_name in [*DEAD_LETTER_MISTAKES.items(), *sorted(twins)]:
+        correct_cases = {("correct", round_name) for round_name in DEAD_LETTER_ROUNDS.values()}
+        for variant, round_name in [*DEAD_LETTER_ROUNDS.items(), *sorted(correct_cases)]:
             case = partial(faults_reach_dead_letters, binary, variant, round_name)
             yield f"{round_name}/{variant} run {number}", case

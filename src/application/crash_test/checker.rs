@@ -148,16 +148,21 @@ impl Checker {
         batches
     }
 
+    /// The topics for which the service has committed offsets.
+    pub(super) fn consumed_topics(&self) -> BTreeSet<&str> {
+        let commits = &self.recording.traffic.commits;
+        commits
+            .iter()
+            .map(|commit| &*commit.partition.topic)
+            .collect()
+    }
+
     /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is the
     /// output of a rule, or if the service also consumes it, as it does with a retry topic.
     pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {
-        let traffic = &self.recording.traffic;
-        let consumed: BTreeSet<&str> = traffic
-            .commits
-            .iter()
-            .map(|commit| &*commit.partition.topic)
-            .collect();
-        traffic
+        let consumed = self.consumed_topics();
+        self.recording
+            .traffic
             .batches
             .iter()
             .filter(|batch| batch.sent >= since)

@@ -55,12 +55,9 @@ impl DependencyUse {
         let Some(first) = harness.plan().dependencies.first() else {
             return Self::NoneNamed;
         };
-        let has_dead_letter_store = |topic| harness.checker().has_store_as_alternative_to(topic);
         if harness.dependency_messages() == 0 {
             Self::Bypassed(first.address())
-        } else if !harness.profile().uses_dependencies_regularly
-            && harness.regular_output().is_some_and(has_dead_letter_store)
-        {
+        } else if harness.uses_dependencies_only_for_dead_letters() {
             Self::OnlyDeadLetters
         } else {
             Self::Relayed

@@ -279,7 +279,7 @@ impl Transaction {
 
     /// Checks that `partition`, given as topic name and index, is part of the producer's open transaction (KIP-890).
     /// Fails with `TransactionAbortable` if it is not. Also fails if the producer id or epoch is wrong, or while the
-    /// coordinator is ending the transaction or changing its producer.
+    /// coordinator is adding this partition, ending the transaction, or bumping the producer epoch.
     pub(crate) fn verify(
         &self,
         producer: Producer,
@@ -287,7 +287,9 @@ impl Transaction {
     ) -> Result<(), ResponseError> {
         let is_known = self.stored.partitions.contains(partition);
         // A producer writes to one partition while it adds the next. An error would make librdkafka abort.
-        if !is_known || self.pending != Some(PendingChange::AddPartitions) {
+        let is_growing = self.stored.state == TransactionState::Ongoing
+            && self.pending == Some(PendingChange::AddPartitions);
+        if !(is_known && is_growing) {
             self.check_settled()?;
         }
         self.check_producer(producer)?;

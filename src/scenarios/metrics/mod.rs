@@ -17,8 +17,8 @@ use std::fmt;
 use std::time::Duration;
 
 pub use gaps::{
-    ClientProgress, ExceptedTime, Gap, allowed_stall_times, is_source_down, measure_waits,
-    reached_offsets, readable_offsets, received_records,
+    ClientProgress, ExceptedTime, Gap, OffsetAtTime, allowed_stall_times, is_source_down,
+    measure_waits, reached_offsets, readable_offsets, received_records,
 };
 pub use leadership::stops_node;
 use leadership::{Acks, LeaderLoss, leader_losses};

@@ -14,7 +14,7 @@ use super::load_control::{LoadControl, LoadDecision};
 use super::scenario_run::ScenarioRun;
 use crate::error::ScenarioError;
 use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
-use crate::metrics::{is_source_down, reached_offsets, readable_offsets};
+use crate::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
 use crate::workload::{LoadProfile, LoadTopic, Workload};
 
 const DRAINED: &str = "every record is acked or rejected";
@@ -350,8 +350,9 @@ impl ScenarioRun {
         let missed = || {
             self.context.recorder.with_history(|history| {
                 goals.iter().enumerate().find_map(|(place, goal)| {
-                    let at = goal.position(history);
-                    (!goal.is_reached(history, at))
+                    let position = goal.position(history);
+                    let at = position.map_or(0, |position| position.end);
+                    (!goal.is_reached(history, position))
                         .then(|| ((place, at), goal.describe(history, at)))
                 })
             })
@@ -416,25 +417,27 @@ enum GoalKind {
 }
 
 impl Goal {
-    /// A broker that has lost acked records gives lower offsets to newer ones. Such a record is a new one, too. Otherwise
-    /// the wait would last until the load has filled the log up to the lost offset.
-    fn is_reached(&self, history: &History, at: i64) -> bool {
-        let mut newer_offsets = history
+    /// After a broker has lost acked records, it reuses their offsets. So reading a record that was sent later also meets
+    /// the goal of a new record, even if its offset is below `end`.
+    fn is_reached(&self, history: &History, position: Option<OffsetAtTime>) -> bool {
+        let Some(position) = position else {
+            return self.end <= 0;
+        };
+        let mut later_offsets = history
             .attempts
             .iter()
             .rev()
             .take_while(|attempt| attempt.answered >= self.acked_at)
-            .filter(|attempt| {
-                attempt.partition == self.partition && attempt.intended > self.acked_at
-            })
+            .filter(|attempt| attempt.partition == self.partition)
+            .filter(|attempt| self.acked_at < attempt.intended && attempt.sent < position.at)
             .filter_map(|attempt| attempt.acked_offset());
-        let takes_newer = matches!(self.kind, GoalKind::NewRecord { .. });
-        at >= self.end || (takes_newer && newer_offsets.any(|offset| offset < at))
+        let wants_new_record = matches!(self.kind, GoalKind::NewRecord { .. });
+        position.end >= self.end
+            || (wants_new_record && later_offsets.any(|offset| offset < position.end))
     }
 
-    fn position(&self, history: &History) -> i64 {
-        let newest = reached_offsets(history, self.client, self.partition).next_back();
-        newest.map_or(0, |position| position.end)
+    fn position(&self, history: &History) -> Option<OffsetAtTime> {
+        reached_offsets(history, self.client, self.partition).next_back()
     }
 
     fn describe(&self, history: &History, at: i64) -> String {

@@ -289,6 +289,12 @@ impl<'a> Harness<'a> {
             .filter(|_| self.has_regular_step(FaultApi::Produce))
     }
 
+    /// Whether ordinary records cause no request to a dependency, and a rule allows dead letters in a store.
+    pub(super) fn uses_dependencies_only_for_dead_letters(&self) -> bool {
+        let has_store = |topic| self.checker.has_store_as_alternative_to(topic);
+        !self.profile.uses_dependencies_regularly && self.regular_output().is_some_and(has_store)
+    }
+
     /// Whether the service may remember ids or offsets of an earlier test. If no rule reads a store, only `--reset` rules
     /// that out.
     pub(super) fn may_have_old_data(&self) -> bool {

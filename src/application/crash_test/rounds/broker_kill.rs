@@ -6,7 +6,7 @@ use chronik_model::NodeId;
 use chronik_supervisor::{Fault, ProcessFault};
 use tokio::time::Instant;
 
-use super::shared::requests::used_leaders;
+use super::shared::requests::{hold_write_to, used_leaders};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
@@ -21,6 +21,10 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
     let leader = leaders
         .first()
         .ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))?;
+    if harness.regular_output().is_some() {
+        // Otherwise only chance decides whether a write waits for the dead broker, which may also lead its input.
+        hold_write_to(harness, *leader).await?;
+    }
     kill(harness, *leader).await.map(drop)
 }
 
@@ -64,6 +68,7 @@ async fn kill(harness: &mut Harness<'_>, node: NodeId) -> Outcome<u64> {
     harness
         .inject(Fault::Process(node, ProcessFault::Kill))
         .await?;
+    harness.release_all().await?;
     let commits = harness.environment().activity().await?.commits;
     let outage = KAFKA_OUTAGE.max(harness.environment().properties().election_delay);
     harness.pass_time(Load::Steady, outage + MOMENT).await?;

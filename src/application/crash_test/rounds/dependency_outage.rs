@@ -45,7 +45,9 @@ async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) ->
 
     let under_load = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval);
     harness.pass_time(Load::Steady, under_load).await?;
-    harness.pass_time(Load::Idle, MOMENT).await?;
+    // A rule for an amount shows an early commit only when all inputs are committed.
+    let until_commit = harness.profile().commit_interval + MOMENT;
+    harness.pass_time(Load::Idle, until_commit).await?;
     if harness.instances().exits > exits {
         // The service has exited at the reset of its connection, and may still be starting.
         let has_connected = |_: &Harness<'_>| relay.failures() > failures;

@@ -20,7 +20,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for error in &errors {
         has_hit |= fail_first_request(harness, *error).await?;
     }
-    if harness.profile().uses_dependencies_regularly {
+    if !harness.relays().is_empty() && !harness.uses_dependencies_only_for_dead_letters() {
         return for_each_dependency(harness, fail_first_dependency_write).await;
     }
     if has_hit {

@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi};
+use chronik_supervisor::{ClientEffect, FaultApi};
 
-use super::shared::requests::{feed_until_hit, hit_request, used_leaders};
+use super::shared::requests::{hit_request, hold_write_to, used_leaders};
 use super::shared::{ATTEMPTS, for_each_output};
 use crate::crash_test::error::{Outcome, end_with, status_so_far};
 use crate::crash_test::feed::Input;
@@ -73,13 +73,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
         1
     };
     for leader in leaders.into_iter().take(turns) {
-        let hold = ClientFault {
-            client: None,
-            nodes: Some(vec![leader]),
-            effect: ClientEffect::HoldRequests(FaultApi::Produce),
-        };
-        let hold = harness.inject(Fault::Client(hold)).await?;
-        feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady).await?;
+        hold_write_to(harness, leader).await?;
         harness
             .pass_time(Load::Steady, commit_interval + MOMENT)
             .await?;

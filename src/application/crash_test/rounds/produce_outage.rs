@@ -10,7 +10,9 @@ use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_output;
 use super::shared::messages::{batch_timeout, record_fault};
-use super::shared::outage::{has_committed_early, wait_for_reaction, wait_out_backoff};
+use super::shared::outage::{
+    has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
+};
 use super::shared::requests::{feed_until_hit, missed};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -29,56 +31,30 @@ struct FailingWrites<'a> {
     output: Option<&'a str>,
     /// For each earlier outage, the dead-letter topics to which the service wrote.
     dead_letters: Vec<Vec<String>>,
-    /// Whether the dependencies fail too, because the service writes its dead letters to a store.
-    has_dependencies: bool,
+    /// Set if the service writes dead letters to a store, so that the dependencies fail too. It wrote the first one within
+    /// this time.
+    store_delay: Option<Duration>,
 }
 
 /// What the service did during one outage.
 struct EndedOutage {
     /// A time of the recording.
     began: Duration,
+    length: Duration,
     has_all_outputs: bool,
     has_used_dependency: bool,
 }
 
-impl FailingWrites<'_> {
-    /// Adds the place to which the service wrote its dead letters during `outage`. Returns whether there is a new one.
-    fn add_dead_letters(&mut self, harness: &Harness<'_>, outage: &EndedOutage) -> bool {
-        let Some(output) = self.output else {
-            return false;
-        };
-        if !harness.has_regular_step(STEP) || self.has_dependencies {
-            return false;
-        }
-        let checker = harness.checker();
-        let failed = self.dead_letters.concat();
-        let alternatives = checker.alternatives_to(output);
-        // A regular topic has taken dead letters only if it has made up for the failing one.
-        let has_dead_letters = |topic: &String| {
-            !harness.profile().is_regular_output(topic)
-                || (outage.has_all_outputs && alternatives.contains(topic))
-        };
-        let topics: Vec<String> = checker
-            .outputs_since(outage.began)
-            .into_iter()
-            .map(str::to_owned)
-            .filter(|topic| topic != output && !failed.contains(topic) && has_dead_letters(topic))
-            .collect();
-        if !topics.is_empty() {
-            self.dead_letters.push(topics);
-            return true;
-        }
-        self.has_dependencies =
-            outage.has_used_dependency && checker.has_store_as_alternative_to(output);
-        self.has_dependencies
-    }
+enum DeadLetterTarget {
+    Topics(Vec<String>),
+    Store,
 }
 
 async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let mut failing = FailingWrites {
         output,
         dead_letters: Vec::new(),
-        has_dependencies: false,
+        store_delay: None,
     };
     loop {
         let began = harness.environment().traffic().await?.now;
@@ -86,6 +62,7 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
         let backoff = fail_until_reaction(harness, &failing).await?;
         let outage = EndedOutage {
             began,
+            length: harness.environment().traffic().await?.now - began,
             has_all_outputs: harness.has_all_outputs().await?,
             has_used_dependency: harness.dependency_messages() > messages,
         };
@@ -95,14 +72,51 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
 
         if needs_kill {
             fail_until_reaction(harness, &failing).await?;
-            harness.kill().await?;
+            kill_after_early_commit(harness).await?;
             release(harness, &failing).await?;
             return harness.start().await.map(drop);
         }
-        if !failing.add_dead_letters(harness, &outage) {
-            return Ok(());
+        match new_dead_letter_target(harness, &failing, &outage) {
+            Some(DeadLetterTarget::Topics(topics)) => failing.dead_letters.push(topics),
+            Some(DeadLetterTarget::Store) => failing.store_delay = Some(outage.length),
+            None => return Ok(()),
         }
     }
+}
+
+/// Where the service wrote its dead letters during `outage`; `None` if it wrote none, or if those writes fail already.
+fn new_dead_letter_target(
+    harness: &Harness<'_>,
+    failing: &FailingWrites<'_>,
+    outage: &EndedOutage,
+) -> Option<DeadLetterTarget> {
+    let output = failing.output?;
+    if !harness.has_regular_step(STEP) || failing.store_delay.is_some() {
+        return None;
+    }
+    let checker = harness.checker();
+    let failed = failing.dead_letters.concat();
+    let alternatives = checker.alternatives_to(output);
+    let consumed = checker.consumed_topics();
+    let is_dead_letter_topic = |topic: &String| {
+        if harness.profile().is_regular_output(topic) {
+            // It has taken dead letters only if every input got an output during the outage.
+            alternatives.contains(topic) && outage.has_all_outputs
+        } else {
+            alternatives.contains(topic) || consumed.contains(topic.as_str())
+        }
+    };
+    let topics: Vec<String> = checker
+        .outputs_since(outage.began)
+        .into_iter()
+        .map(str::to_owned)
+        .filter(|topic| topic != output && !failed.contains(topic) && is_dead_letter_topic(topic))
+        .collect();
+    if !topics.is_empty() {
+        return Some(DeadLetterTarget::Topics(topics));
+    }
+    let has_used_store = outage.has_used_dependency && checker.has_store_as_alternative_to(output);
+    has_used_store.then_some(DeadLetterTarget::Store)
 }
 
 /// Leaves the faults in place. Returns how long the service may still sleep before its next attempt.
@@ -123,27 +137,26 @@ async fn fail_until_reaction(
     } else {
         feed_until_failure(harness, outage, before).await?;
     }
-    if failing.has_dependencies {
-        return cut_off_dependencies(harness).await;
+    match failing.store_delay {
+        Some(delay) => cut_off_dependencies(harness, delay).await,
+        None => wait_for_reaction(harness, failures, before).await,
     }
-    wait_for_reaction(harness, failures, before).await
 }
 
-/// Call this when a produce request has failed. Before that, the service may need a dependency for its regular work.
-async fn cut_off_dependencies(harness: &mut Harness<'_>) -> Outcome<Duration> {
+/// Call this only after a produce request has failed. An earlier cut could stop the service before it produces.
+///
+/// The outage is timed from the end of `delay`, because a pool may try to connect long before the first dead letter.
+async fn cut_off_dependencies(harness: &mut Harness<'_>, delay: Duration) -> Outcome<Duration> {
     let before = harness.dependency_failures();
     let exits = harness.instances().exits;
     for (dependency, relay) in harness.relays().iter().enumerate() {
         relay.cut_off();
         record_fault(harness, dependency, DependencyFault::Down).await?;
     }
-    // The outage is timed from the first dead letter, which comes when the producer gives up.
-    let within = MAX_OUTAGE_FACTOR * harness.plan().outage;
-    harness
-        .wait(Load::Idle, within, |harness| {
-            harness.dependency_failures() > before || harness.instances().exits > exits
-        })
-        .await?;
+    let has_exited = |harness: &Harness<'_>| harness.instances().exits > exits;
+    if harness.wait(Load::Idle, delay, has_exited).await? {
+        return Ok(Duration::ZERO);
+    }
     wait_for_reaction(harness, |harness| harness.dependency_failures(), before).await
 }
 
@@ -202,7 +215,7 @@ fn feed_each_partition_and_sample(harness: &mut Harness<'_>) -> Outcome {
 
 async fn release(harness: &Harness<'_>, failing: &FailingWrites<'_>) -> Outcome {
     harness.release_all().await?;
-    if failing.has_dependencies {
+    if failing.store_delay.is_some() {
         for dependency in 0..harness.relays().len() {
             record_fault(harness, dependency, DependencyFault::Up).await?;
         }

@@ -139,12 +139,21 @@ pub(crate) async fn run_dependency_outage(
     harness.catch_up().await?;
     if needs_kill {
         fail(harness).await?;
-        harness.kill().await?;
+        kill_after_early_commit(harness).await?;
         record_fault(harness, dependency, DependencyFault::Up).await?;
         harness.start().await?;
         harness.catch_up().await?;
     }
     Ok(())
+}
+
+/// Kills the service during an outage, after it has had the time to commit too early again.
+pub(crate) async fn kill_after_early_commit(harness: &mut Harness<'_>) -> Outcome {
+    let deadline = Instant::now() + batch_timeout(harness);
+    while Instant::now() < deadline && !has_committed_early(harness).await? {
+        harness.pass_time(Load::Idle, ATTEMPT_WINDOW / 2).await?;
+    }
+    harness.kill().await
 }
 
 /// Whether the service has committed an input that does not have its output yet.

@@ -2,7 +2,7 @@
 //! for the gap between two steps.
 
 use chronik_model::NodeId;
-use chronik_supervisor::{ClientEffect, FaultApi, FaultId};
+use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi, FaultId};
 
 use super::triggers::provoke;
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -60,6 +60,19 @@ pub(crate) async fn feed_until_hit(
         harness.activity().last_hit == Some(fault)
     })
     .await
+}
+
+/// Holds the produce requests to one node, and feeds the service until it has sent one, or for the time of a step.
+pub(crate) async fn hold_write_to(harness: &mut Harness<'_>, node: NodeId) -> Outcome {
+    let hold = ClientFault {
+        client: None,
+        nodes: Some(vec![node]),
+        effect: ClientEffect::HoldRequests(FaultApi::Produce),
+    };
+    let hold = harness.inject(Fault::Client(hold)).await?;
+    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady)
+        .await
+        .map(drop)
 }
 
 /// Waits until a fault for a single produce request has hit it.

@@ -58,7 +58,7 @@ producer = Producer(CLUSTER | {"enable.idempotence": True, "delivery.timeout.ms"
 consumer.subscribe(["orders", "retry"])
 while True:
     if messages := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
-        for topic in {message.topic() for message in messages}:
+        for topic in sorted({message.topic() for message in messages}):
             if not bill(topic, [message for message in messages if message.topic() == topic]):
                 sys.exit("a write has failed")
         try:

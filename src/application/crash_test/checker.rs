@@ -157,6 +157,15 @@ impl Checker {
             .collect()
     }
 
+    /// Whether the service consumes a topic that it writes to, such as a repartition topic or a retry topic.
+    pub(super) fn has_intermediate_topic(&self) -> bool {
+        let consumed = self.consumed_topics();
+        let batches = &self.recording.traffic.batches;
+        batches
+            .iter()
+            .any(|batch| consumed.contains(&*batch.partition.topic))
+    }
+
     /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is the
     /// output of a rule, or if the service also consumes it, as it does with a retry topic.
     pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {

@@ -42,6 +42,8 @@ pub(super) struct WaitLimits {
     pub has_transactions: bool,
     /// Whether a command lists the inputs of a rule. No commit shows that the service has passed those.
     pub has_command_input: bool,
+    /// Whether the service consumes a topic that it writes to. A committed input may then still be on its way.
+    pub has_intermediate_topic: bool,
 }
 
 impl WaitLimits {
@@ -84,6 +86,11 @@ impl WaitLimits {
                 PENDING_TIMEOUT.max(self.timeout)
             }
             FindingKind::StuckGroup => BACKLOG * self.time_per_record,
+            FindingKind::MissingOutput | FindingKind::WrongAmount
+                if self.has_intermediate_topic =>
+            {
+                self.for_step()
+            }
             FindingKind::MissingOutput if self.has_command_input => self.timeout,
             _ => Duration::ZERO,
         };
@@ -106,6 +113,21 @@ mod tests {
         };
         assert_eq!(limits.for_finding(FindingKind::MissingOutput).as_secs(), 90);
         assert!(limits.for_finding(FindingKind::RepeatedOutput).is_zero());
+    }
+
+    #[test]
+    fn a_missing_output_gets_the_time_of_a_step_if_it_may_wait_in_an_intermediate_topic() {
+        let mut limits = WaitLimits {
+            timeout: STEP_TIMEOUT,
+            settle: Duration::from_secs(10),
+            ..WaitLimits::default()
+        };
+        assert_eq!(
+            limits.for_finding(FindingKind::MissingOutput),
+            limits.settle
+        );
+        limits.has_intermediate_topic = true;
+        assert_eq!(limits.for_finding(FindingKind::MissingOutput), STEP_TIMEOUT);
     }
 
     #[test]

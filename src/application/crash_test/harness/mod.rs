@@ -321,6 +321,7 @@ impl<'a> Harness<'a> {
             commit_interval: self.has_committed().then_some(self.profile.commit_interval),
             has_transactions: self.has_step(FaultApi::EndTxn),
             has_command_input: rules.iter().any(|rule| rule.input.is_store()),
+            has_intermediate_topic: self.checker.has_intermediate_topic(),
         }
     }
 }

@@ -3,7 +3,7 @@
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
-one-by-one           like ignores-dead-letter, but takes one order at a time, so the first outage ends before all are handled
+one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
 

@@ -13,7 +13,9 @@ use tokio::time::Instant;
 use super::load_control::{LoadControl, LoadDecision};
 use super::scenario_run::ScenarioRun;
 use crate::error::ScenarioError;
-use crate::history::{ExpectationResult, History, LoadClient, Micros, TopicPartition};
+use crate::history::{
+    ExpectationResult, History, LoadClient, Micros, ProduceAttempt, TopicPartition,
+};
 use crate::metrics::{OffsetAtTime, is_source_down, reached_offsets, readable_offsets};
 use crate::workload::{LoadProfile, LoadTopic, Workload};
 
@@ -430,7 +432,7 @@ impl Goal {
             .take_while(|attempt| attempt.answered >= self.acked_at)
             .filter(|attempt| attempt.partition == self.partition)
             .filter(|attempt| self.acked_at < attempt.intended && attempt.sent < position.at)
-            .filter_map(|attempt| attempt.acked_offset());
+            .filter_map(ProduceAttempt::acked_offset);
         let wants_new_record = matches!(self.kind, GoalKind::NewRecord { .. });
         position.end >= self.end
             || (wants_new_record && later_offsets.any(|offset| offset < position.end))

@@ -60,9 +60,10 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
         let began = harness.environment().traffic().await?.now;
         let messages = harness.dependency_messages();
         let backoff = fail_until_reaction(harness, &failing).await?;
+        let ended = harness.environment().traffic().await?.now;
         let outage = EndedOutage {
             began,
-            length: harness.environment().traffic().await?.now - began,
+            length: ended.saturating_sub(began),
             has_all_outputs: harness.has_all_outputs().await?,
             has_used_dependency: harness.dependency_messages() > messages,
         };
@@ -157,7 +158,8 @@ async fn cut_off_dependencies(harness: &mut Harness<'_>, delay: Duration) -> Out
     if harness.wait(Load::Idle, delay, has_exited).await? {
         return Ok(Duration::ZERO);
     }
-    wait_for_reaction(harness, |harness| harness.dependency_failures(), before).await
+    let new_failures = |harness: &Harness<'_>| harness.dependency_failures() - before;
+    wait_for_reaction(harness, new_failures, 0).await
 }
 
 async fn feed_until_failure(

@@ -106,6 +106,9 @@ const BREAKS_RAFT: [&str; 3] = [
     "returning-replica-votes",
 ];
 
+/// How often a row runs at most, if such an assertion ends its scenario each time.
+const MAX_RUNS: usize = 5;
+
 /// Time limit of a row.
 const WITHIN: Duration = Duration::from_mins(1);
 /// Number of scenarios that run at the same time.
@@ -135,8 +138,28 @@ fn broken(envelope: &Value) -> BTreeSet<&str> {
         .collect()
 }
 
+/// How one run of a row has differed from the table.
+enum Miss {
+    /// An assertion of openraft has ended a node, and with it the scenario. The verdict is FAIL, but the scenario has not
+    /// read the replicas at its end, which some invariants need.
+    CutShort(String),
+    Final(String),
+}
+
 /// Runs a row and describes the result. It is an error if the result differs from the table.
-fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
+fn caught(row: &Row) -> Result<String, String> {
+    let mut runs = 0;
+    loop {
+        runs += 1;
+        match run_once(row) {
+            Ok(line) => return Ok(line),
+            Err(Miss::CutShort(_)) if runs < MAX_RUNS => {}
+            Err(Miss::CutShort(line) | Miss::Final(line)) => return Err(line),
+        }
+    }
+}
+
+fn run_once(Row(bug, scenario, invariant, seed): &Row) -> Result<String, Miss> {
     let set = format!("bug={bug}");
     let seed = seed.to_string();
     let began = Instant::now();
@@ -157,13 +180,18 @@ fn caught(Row(bug, scenario, invariant, seed): &Row) -> Result<String, String> {
     let seconds = took.as_secs_f64();
     let line = format!("{bug} in {scenario}: exit {code} after {seconds:.1} s, {broken:?}");
     let told = envelope["error"]["code"] == "SCENARIO_FAILED";
-    if code == 1 && told && took < WITHIN && broken.contains(invariant.name()) {
+    let has_failed_in_time = code == 1 && told && took < WITHIN;
+    if has_failed_in_time && broken.contains(invariant.name()) {
         return Ok(line);
     }
     if code == 7 && envelope.to_string().contains(TOO_SLOW) {
-        return Err(format!("{line}: {TOO_SLOW}"));
+        return Err(Miss::Final(format!("{line}: {TOO_SLOW}")));
     }
-    Err(format!("{line}, where {invariant:?} was expected"))
+    let line = format!("{line}, where {invariant:?} was expected");
+    if has_failed_in_time && !panics.is_empty() {
+        return Err(Miss::CutShort(line));
+    }
+    Err(Miss::Final(line))
 }
 
 fn run_all(rows: &[Row]) -> Vec<Result<String, String>> {

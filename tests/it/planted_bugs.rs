@@ -139,22 +139,25 @@ fn broken(envelope: &Value) -> BTreeSet<&str> {
 }
 
 /// How one run of a row has differed from the table.
+#[derive(Debug)]
+#[expect(dead_code, reason = "a failed test prints the descriptions")]
 enum Miss {
-    /// An assertion of openraft has ended a node, and with it the scenario. The verdict is FAIL, but the scenario has not
-    /// read the replicas at its end, which some invariants need.
-    CutShort(String),
-    Final(String),
+    /// An assertion of openraft has ended a node. The verdict is FAIL, but the scenario has waited for that node in vain,
+    /// and has not read its replicas, which some invariants need.
+    NodeDied(String),
+    /// The scenario has exceeded the time limit, or has found the machine too slow for a verdict.
+    Slow(String),
+    Wrong(String),
 }
 
 /// Runs a row and describes the result. It is an error if the result differs from the table.
-fn caught(row: &Row) -> Result<String, String> {
+fn caught(row: &Row) -> Result<String, Miss> {
     let mut runs = 0;
     loop {
         runs += 1;
         match run_once(row) {
-            Ok(line) => return Ok(line),
-            Err(Miss::CutShort(_)) if runs < MAX_RUNS => {}
-            Err(Miss::CutShort(line) | Miss::Final(line)) => return Err(line),
+            Err(Miss::NodeDied(_)) if runs < MAX_RUNS => {}
+            result => return result,
         }
     }
 }
@@ -180,28 +183,29 @@ fn run_once(Row(bug, scenario, invariant, seed): &Row) -> Result<String, Miss> {
     let seconds = took.as_secs_f64();
     let line = format!("{bug} in {scenario}: exit {code} after {seconds:.1} s, {broken:?}");
     let told = envelope["error"]["code"] == "SCENARIO_FAILED";
-    let has_failed_in_time = code == 1 && told && took < WITHIN;
-    if has_failed_in_time && broken.contains(invariant.name()) {
+    let has_failed = code == 1 && told;
+    let is_found = has_failed && broken.contains(invariant.name());
+    if is_found && took < WITHIN {
         return Ok(line);
     }
-    if code == 7 && envelope.to_string().contains(TOO_SLOW) {
-        return Err(Miss::Final(format!("{line}: {TOO_SLOW}")));
+    let line = format!("{line}, where {invariant:?} was expected within {WITHIN:?}");
+    if has_failed && !panics.is_empty() {
+        return Err(Miss::NodeDied(line));
     }
-    let line = format!("{line}, where {invariant:?} was expected");
-    if has_failed_in_time && !panics.is_empty() {
-        return Err(Miss::CutShort(line));
+    if is_found || code == 7 && envelope.to_string().contains(TOO_SLOW) {
+        return Err(Miss::Slow(line));
     }
-    Err(Miss::Final(line))
+    Err(Miss::Wrong(line))
 }
 
-fn run_all(rows: &[Row]) -> Vec<Result<String, String>> {
+fn run_all(rows: &[Row]) -> Vec<Result<String, Miss>> {
     // `chaos` fills two cores. Beside another scenario it would violate `progress` with or without a bug.
     let (mut alone, light): (Vec<_>, Vec<_>) = rows.iter().partition(|row| row.1 == "chaos");
     let mut results = Vec::new();
     for (row, result) in run_side_by_side(light) {
         match result {
-            // The load of the other scenario can explain a delay that the bug has caused.
-            Err(line) if line.ends_with(TOO_SLOW) => alone.push(row),
+            // The load of the other scenario can explain a delay. The row must meet the limit when it runs alone.
+            Err(Miss::Slow(_)) => alone.push(row),
             judged => results.push(judged),
         }
     }
@@ -209,7 +213,7 @@ fn run_all(rows: &[Row]) -> Vec<Result<String, String>> {
     results
 }
 
-fn run_side_by_side(rows: Vec<&Row>) -> Vec<(&Row, Result<String, String>)> {
+fn run_side_by_side(rows: Vec<&Row>) -> Vec<(&Row, Result<String, Miss>)> {
     let waiting = Mutex::new(rows.into_iter());
     let next = || waiting.lock().unwrap().next();
     let work = || {

@@ -106,7 +106,7 @@ const BREAKS_RAFT: [&str; 3] = [
     "returning-replica-votes",
 ];
 
-/// How often a row runs at most, if such an assertion ends its scenario each time.
+/// How often a row runs at most, if each run ends with [`Miss::NodeDied`] or [`Miss::NoVerdict`].
 const MAX_RUNS: usize = 5;
 
 /// Time limit of a row.
@@ -145,8 +145,11 @@ enum Miss {
     /// An assertion of openraft has ended a node. The verdict is FAIL, but the scenario has waited for that node in vain,
     /// and has not read its replicas, which some invariants need.
     NodeDied(String),
-    /// The scenario has exceeded the time limit, or has found the machine too slow for a verdict.
-    Slow(String),
+    /// The verdict is UNKNOWN, because the waits for a core can explain the delay that the bug has caused. On two cores,
+    /// the scenario's own load is enough for that.
+    NoVerdict(String),
+    /// The scenario has found the bug, but not within the time limit.
+    Late(String),
     Wrong(String),
 }
 
@@ -156,7 +159,7 @@ fn caught(row: &Row) -> Result<String, Miss> {
     loop {
         runs += 1;
         match run_once(row) {
-            Err(Miss::NodeDied(_)) if runs < MAX_RUNS => {}
+            Err(Miss::NodeDied(_) | Miss::NoVerdict(_)) if runs < MAX_RUNS => {}
             result => return result,
         }
     }
@@ -192,8 +195,11 @@ fn run_once(Row(bug, scenario, invariant, seed): &Row) -> Result<String, Miss> {
     if has_failed && !panics.is_empty() {
         return Err(Miss::NodeDied(line));
     }
-    if is_found || code == 7 && envelope.to_string().contains(TOO_SLOW) {
-        return Err(Miss::Slow(line));
+    if code == 7 && envelope.to_string().contains(TOO_SLOW) {
+        return Err(Miss::NoVerdict(line));
+    }
+    if is_found {
+        return Err(Miss::Late(line));
     }
     Err(Miss::Wrong(line))
 }
@@ -205,7 +211,7 @@ fn run_all(rows: &[Row]) -> Vec<Result<String, Miss>> {
     for (row, result) in run_side_by_side(light) {
         match result {
             // The load of the other scenario can explain a delay. The row must meet the limit when it runs alone.
-            Err(Miss::Slow(_)) => alone.push(row),
+            Err(Miss::NoVerdict(_) | Miss::Late(_)) => alone.push(row),
             judged => results.push(judged),
         }
     }

@@ -237,7 +237,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "end-txn-outage",
-        description: "The commit of a transaction kept failing with a retriable error. The broker had committed the transaction in the first outage, but not in the second.",
+        description: "The commit of a transaction kept failing with a retriable error. The round has two such outages: in one the broker had committed the transaction all the same, and in the other it had not.",
         needs: &[Step(EndTxn)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,
@@ -257,7 +257,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "burst",
-        description: "Many inputs arrived at once. The first batch of outputs got no response, and the batches of a second burst got a retriable error for the time of --outage.",
+        description: "Many inputs arrived at once, twice. The first time, a batch of outputs got no response. The second time, all batches got a retriable error for as long as --outage says.",
         needs: &[Step(Fetch), Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

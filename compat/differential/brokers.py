@@ -18,6 +18,7 @@ SETTINGS = [
     # Records expire only when an operation asks for it, and then at once.
     "log.retention.ms=-1",
     "log.retention.check.interval.ms=100",
+    "transaction.abort.timed.out.transaction.cleanup.interval.ms=100",
     # This check deletes empty groups without offsets, and the two brokers would run it at different times.
     "offsets.retention.check.interval.ms=86400000",
 ]
@@ -25,7 +26,6 @@ KAFKA_SETTINGS = [
     "log.initial.task.delay.ms=0",
     "log.cleaner.backoff.ms=100",
     "log.segment.delete.delay.ms=100",
-    "transaction.abort.timed.out.transaction.cleanup.interval.ms=100",
     # Kafka then computes an assignment within the heartbeat, as our node does.
     "group.consumer.assignment.interval.ms=0",
     "group.consumer.assignor.offload.enable=false",

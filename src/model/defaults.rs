@@ -80,6 +80,10 @@ pub const MAX_BATCH_BYTES: usize = 60 << 20;
 pub const PRODUCER_ID_EXPIRATION: Duration = Duration::from_hours(24);
 /// Kafka's `transactional.id.expiration.ms`.
 pub const TRANSACTIONAL_ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
+/// The coordinator aborts a transaction this long after its timeout. Kafka looks for such transactions every 10 s, so a
+/// producer usually notices the timeout first, and aborts by itself. librdkafka needs up to a second for that. Without the
+/// delay, it would always be fenced instead, and the code that handles its abort would never run.
+pub const TRANSACTION_ABORT_DELAY: Duration = Duration::from_secs(2);
 /// Maximum size of a frame on the Kafka port.
 pub const MAX_FRAME_BYTES: usize = 100 << 20;
 /// A larger first frame of a connection must begin like a Kafka request, so that a program that does

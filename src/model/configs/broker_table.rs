@@ -330,6 +330,19 @@ pub const BROKER: &[ConfigKey] = &[
     )
     .between(1, INT_MAX),
     int(
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        Computed(|scope| {
+            scope
+                .settings
+                .transaction_abort_delay()
+                .as_millis()
+                .to_string()
+        }),
+        "How long after its timeout the coordinator aborts an open transaction, in ms. Kafka's default is 10000, and it \
+         aborts at some time within that interval.",
+    )
+    .between(1, INT_MAX),
+    int(
         "transaction.max.timeout.ms",
         Computed(|scope| {
             scope

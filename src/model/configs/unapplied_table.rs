@@ -219,7 +219,6 @@ pub(super) const UNAPPLIED_BROKER: &[UnappliedConfigs] = &[
             quota.window.size.seconds request.timeout.ms server.max.startup.time.ms \
             socket.connection.setup.timeout.max.ms socket.connection.setup.timeout.ms socket.listen.backlog.size \
             socket.receive.buffer.bytes socket.send.buffer.bytes \
-            transaction.abort.timed.out.transaction.cleanup.interval.ms \
             transaction.remove.expired.transaction.cleanup.interval.ms transaction.state.log.load.buffer.size \
             transaction.state.log.segment.bytes",
         accepted: Anything,

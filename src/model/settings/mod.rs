@@ -370,6 +370,14 @@ impl Settings {
         )
     }
 
+    /// How long after its timeout the coordinator aborts an open transaction.
+    pub fn transaction_abort_delay(&self) -> Duration {
+        self.millis(
+            "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+            defaults::TRANSACTION_ABORT_DELAY,
+        )
+    }
+
     /// Size at which a partition's segment is sealed, in bytes.
     pub fn segment_bytes(&self) -> u64 {
         self.number("log.segment.bytes", defaults::SEGMENT_BYTES)

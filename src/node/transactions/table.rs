@@ -49,6 +49,8 @@ pub(crate) struct PendingMarkers {
 pub(crate) struct TransactionTable {
     /// The setting `transactional.id.expiration.ms`.
     id_expiration: Duration,
+    /// The setting `transaction.abort.timed.out.transaction.cleanup.interval.ms`.
+    abort_delay: Duration,
     /// A hash table would keep the memory of its largest size after the ids have expired.
     by_id: BTreeMap<String, Transaction>,
     timers: Timers,
@@ -67,6 +69,7 @@ impl TransactionTable {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             id_expiration: settings.transactional_id_expiration(),
+            abort_delay: settings.transaction_abort_delay(),
             by_id: BTreeMap::new(),
             timers: Timers::default(),
             unsent: BTreeSet::new(),
@@ -272,7 +275,7 @@ impl TransactionTable {
             self.unsent.remove(id);
         }
         let deadline = transaction
-            .and_then(|transaction| transaction.expires_at(self.id_expiration))
+            .and_then(|transaction| transaction.expires_at(self.abort_delay, self.id_expiration))
             .and_then(|at| {
                 let wait = u64::try_from(at.saturating_sub(now.wall_ms)).unwrap_or(0);
                 now.at.checked_add(Duration::from_millis(wait))

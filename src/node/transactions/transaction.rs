@@ -453,12 +453,12 @@ impl Transaction {
         }
     }
 
-    /// The Unix time in ms at which the open transaction times out. Without an open transaction, the time at which the
-    /// transactional id expires. `None` while a commit or abort is in progress.
-    pub(crate) fn expires_at(&self, id_expiration: Duration) -> Option<i64> {
+    /// The Unix time in ms at which the coordinator aborts the open transaction. Without an open transaction, the time at
+    /// which the transactional id expires. `None` while a commit or abort is in progress.
+    pub(crate) fn expires_at(&self, abort_delay: Duration, id_expiration: Duration) -> Option<i64> {
         match self.stored.state {
             TransactionState::Ongoing => {
-                let timeout = i64::from(self.stored.timeout_ms);
+                let timeout = i64::from(self.stored.timeout_ms) + abort_delay.as_millis() as i64;
                 Some(self.stored.started_at.saturating_add(timeout))
             }
             TransactionState::PrepareCommit | TransactionState::PrepareAbort => None,

@@ -8,6 +8,7 @@ mod rules;
 use std::time::{Duration, Instant};
 
 use chronik_model::Settings;
+use chronik_model::defaults::TRANSACTION_ABORT_DELAY;
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 
@@ -19,6 +20,9 @@ use crate::coordinator::records::LogRecord;
 use crate::coordinator::{EventTime, LogWrite, LoggedRecord, ReplayMode, RequestId, StateMachine};
 
 const TIMEOUT_MS: i32 = 60_000;
+/// The coordinator aborts a transaction that has been open for this long.
+const TIME_TO_ABORT: Duration =
+    Duration::from_millis(TIMEOUT_MS as u64).saturating_add(TRANSACTION_ABORT_DELAY);
 
 /// A table with its log. Writes are stored at once, unless a test stores them itself.
 struct Bench {

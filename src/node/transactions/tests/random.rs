@@ -106,7 +106,7 @@ impl Model {
             Event::Finish => self.finish(bench),
             Event::Reload => bench.reload(),
             Event::Wait => {
-                bench.advance(Duration::from_millis(TIMEOUT_MS as u64));
+                bench.advance(TIME_TO_ABORT);
                 bench.end_writes(Ok(()));
             }
         }

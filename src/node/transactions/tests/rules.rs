@@ -189,7 +189,7 @@ fn the_coordinator_can_fence_a_producer_that_has_reached_the_maximum_epoch() {
     let mut bench = Bench::new();
     let last = exhaust(&mut bench);
     bench.add(last, 0).unwrap();
-    bench.advance(Duration::from_millis(TIMEOUT_MS as u64));
+    bench.advance(TIME_TO_ABORT);
     bench.end_writes(Ok(()));
     bench.finish();
     assert_eq!(bench.end(last, Abort), Err(ResponseError::ProducerFenced));
@@ -223,11 +223,20 @@ fn a_producer_can_write_only_to_partitions_added_to_the_open_transaction() {
 }
 
 #[test]
+fn a_producer_that_aborts_right_after_its_transaction_timeout_is_not_fenced() {
+    let mut bench = Bench::new();
+    let producer = bench.session();
+    bench.add(producer, 0).unwrap();
+    bench.advance(Duration::from_millis(TIMEOUT_MS as u64 + 1_000));
+    assert_eq!(bench.end_classic(producer, Abort), Ok(producer));
+}
+
+#[test]
 fn the_coordinator_aborts_a_transaction_that_exceeds_its_transaction_timeout() {
     let mut bench = Bench::new();
     let producer = bench.session();
     bench.add(producer, 0).unwrap();
-    bench.advance(Duration::from_millis(TIMEOUT_MS as u64 - 1));
+    bench.advance(TIME_TO_ABORT.saturating_sub(Duration::from_millis(1)));
     assert!(bench.effects.writes.is_empty());
     bench.advance(Duration::from_millis(1));
     bench.end_writes(Err(ResponseError::NotCoordinator));
@@ -325,7 +334,7 @@ fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
         assert_eq!(bench.end(producer, Abort), busy);
         assert!(bench.table.take_pending_markers().is_empty());
         // The transaction's timeout passes together with the pause.
-        bench.advance(Duration::from_millis(TIMEOUT_MS as u64));
+        bench.advance(TIME_TO_ABORT);
         assert_eq!(bench.effects.writes.len(), 1);
         bench.end_writes(Ok(()));
         assert_eq!(bench.state(), Some(TransactionState::PrepareCommit));

@@ -27,6 +27,7 @@ TRANSACTION_MISTAKES = {
     "assumes-abort": "end-txn-outage",
     "ignores-fencing": "retry-end-txn:INVALID_PRODUCER_EPOCH",
     "rewinds-partly": "first-write-error",
+    "skips-aborted": "produce-outage",
 }
 
 

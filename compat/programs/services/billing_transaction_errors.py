@@ -4,6 +4,7 @@ adds a mistake:
 assumes-abort     repeats a batch after its commit has timed out, although the commit may have succeeded
 ignores-fencing   goes on with a new producer and the next batch after its commit was fenced
 rewinds-partly    after an abort, goes back only on the partitions that have a committed offset
+skips-aborted     bills one order in each transaction, and goes on with the next order after an abort
 """
 
 import os
@@ -14,6 +15,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer
 CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
 GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.commit": False}
 COMMIT_TIMEOUT = 5
+BATCH_SIZE = 1 if "skips-aborted" in sys.argv else 1000
 
 
 def new_producer():
@@ -52,14 +54,15 @@ consumer = Consumer({**CLUSTER, **GROUP})
 producer = new_producer()
 consumer.subscribe(["orders"])
 while True:
-    if orders := [message for message in consumer.consume(1000, timeout=0.1) if not message.error()]:
+    if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         try:
             bill(orders)
         except KafkaException as exception:
             (error,) = exception.args
             if error.txn_requires_abort():
                 producer.abort_transaction()
-                rewind()
+                if "skips-aborted" not in sys.argv:
+                    rewind()
             elif error.retriable() and "assumes-abort" in sys.argv:
                 producer = new_producer()
                 repeat(orders)

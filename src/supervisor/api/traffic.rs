@@ -294,6 +294,8 @@ pub struct Activity {
     pub features: BTreeSet<(FaultApi, RequestFeature)>,
     /// The transactional id in the latest EndTxn request.
     pub transactional_id: Option<String>,
+    /// The `transaction.timeout.ms` in the latest InitProducerId request with a transactional id.
+    pub transaction_timeout: Option<Duration>,
     /// The responses with an error so far, injected or not.
     pub errors: BTreeMap<FaultApi, u64>,
     /// How often clients have registered with each transactional id and group instance id, by the step that does so.

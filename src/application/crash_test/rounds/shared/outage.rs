@@ -1,7 +1,8 @@
 //! Lets a fault of a write last until the service reacts: it exits, writes a dead letter, or stops retrying.
 //!
 //! A service that goes on retrying gets the fault for at least `--outage`, and for more than ten attempts if its back-off
-//! allows that. Ten is the default of Spring Kafka, which then skips the record.
+//! allows that. Ten is the default of Spring Kafka, which then skips the record. A service with transactions also gets the
+//! fault for longer than its transaction timeout, because its producer reports no error before that.
 
 use std::time::Duration;
 
@@ -23,6 +24,31 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 /// keeps one late attempt from causing a very long wait.
 const MIN_BACKOFF_GROWTH: f64 = 3.0;
 const MAX_BACKOFF_GROWTH: f64 = 10.0;
+/// An outage outlasts the transaction timeout by this time, in which the producer or the coordinator aborts the transaction.
+const TIME_TO_ABORT: Duration = Duration::from_secs(5);
+
+/// How long an outage lasts for a service that goes on retrying.
+#[derive(Debug, Clone, Copy)]
+struct OutageBounds {
+    minimum: Duration,
+    /// The outage ends at this time even if the service has made few attempts.
+    limit: Duration,
+}
+
+impl OutageBounds {
+    /// `outage` is the value of `--outage`. A transaction timeout above the limit is ignored, because it may be 15 minutes.
+    fn new(outage: Duration, transaction_timeout: Option<Duration>) -> Self {
+        let limit = MAX_OUTAGE_FACTOR * outage;
+        let minimum = match transaction_timeout {
+            Some(timeout) if timeout <= limit => outage.max(timeout + TIME_TO_ABORT),
+            _ => outage,
+        };
+        Self {
+            minimum,
+            limit: limit.max(minimum),
+        }
+    }
+}
 
 /// The failed attempts of a service. Times count from the first one.
 #[derive(Debug, Default)]
@@ -60,10 +86,10 @@ impl Attempts {
 
     /// Silence alone does not show that a service has stopped retrying, because its next pause may have any length. The
     /// service must also have written all outputs.
-    fn are_enough(&self, now: Duration, minimum: Duration, outputs: Outputs) -> bool {
+    fn are_enough(&self, now: Duration, bounds: OutageBounds, outputs: Outputs) -> bool {
         let has_stopped = self.count == 0 || (self.is_silent(now) && outputs == Outputs::Complete);
-        let is_at_limit = now >= MAX_OUTAGE_FACTOR * minimum;
-        now >= minimum && (self.count >= MIN_ATTEMPTS || has_stopped || is_at_limit)
+        let is_at_limit = now >= bounds.limit;
+        now >= bounds.minimum && (self.count >= MIN_ATTEMPTS || has_stopped || is_at_limit)
     }
 }
 
@@ -91,10 +117,14 @@ pub(crate) async fn wait_for_reaction(
         })
         .await?;
     let began = Instant::now();
+    let bounds = OutageBounds::new(
+        harness.plan().outage,
+        harness.activity().transaction_timeout,
+    );
     let mut attempts = Attempts::default();
     let mut seen = before;
     let mut outputs = Outputs::Missing;
-    while !attempts.are_enough(began.elapsed(), harness.plan().outage, outputs) {
+    while !attempts.are_enough(began.elapsed(), bounds, outputs) {
         let allows_dead_letters = harness.plan().allows_dead_letters();
         // A check reads the stores, so it is made only if its result matters.
         let needs_check = allows_dead_letters || attempts.is_silent(began.elapsed());
@@ -187,6 +217,7 @@ pub(crate) async fn wait_out_backoff(harness: &mut Harness<'_>, backoff: Duratio
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::crash_test::wait_limits::MIN_OUTAGE;
 
     /// The seconds for which a service gets the fault if it makes its attempts at these seconds.
     fn outage_for(times: impl Iterator<Item = u64>, outputs: Outputs) -> u64 {
@@ -197,7 +228,7 @@ mod tests {
             if times.contains(second) {
                 attempts.note_failure(now);
             }
-            attempts.are_enough(now, Duration::from_secs(15), outputs)
+            attempts.are_enough(now, OutageBounds::new(MIN_OUTAGE, None), outputs)
         });
         end.unwrap()
     }
@@ -224,6 +255,18 @@ mod tests {
         assert_eq!(outage_for((0..100).step_by(20), Outputs::Missing), 60);
         assert_eq!(outage_for([0, 1, 6, 31].into_iter(), Outputs::Missing), 60);
         assert_eq!(outage_for([0, 1, 2, 40].into_iter(), Outputs::Missing), 60);
+    }
+
+    #[test]
+    fn an_outage_outlasts_a_transaction_timeout_of_up_to_four_times_its_minimum() {
+        let seconds_for = |timeout| {
+            let bounds = OutageBounds::new(MIN_OUTAGE, Some(Duration::from_secs(timeout)));
+            (bounds.minimum.as_secs(), bounds.limit.as_secs())
+        };
+        assert_eq!(seconds_for(10), (15, 60));
+        assert_eq!(seconds_for(30), (35, 60));
+        assert_eq!(seconds_for(60), (65, 65));
+        assert_eq!(seconds_for(900), (15, 60));
     }
 
     #[test]

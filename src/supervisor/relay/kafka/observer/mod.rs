@@ -118,6 +118,11 @@ impl ConnectionObserver {
         }
         match &body {
             RequestKind::Fetch(fetch) => self.note_positions(fetch),
+            RequestKind::InitProducerId(init) if fencing_id.is_some() => {
+                let timeout_ms = u64::try_from(init.transaction_timeout_ms).ok();
+                self.recorder.lock().activity.transaction_timeout =
+                    timeout_ms.map(Duration::from_millis);
+            }
             RequestKind::EndTxn(end) => {
                 self.recorder.lock().activity.transactional_id =
                     Some(end.transactional_id.to_string());

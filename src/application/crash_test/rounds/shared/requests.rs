@@ -142,25 +142,27 @@ pub(crate) async fn build_backlog(harness: &mut Harness<'_>) -> Outcome<FaultId>
     Ok(hold)
 }
 
-/// The leaders of the partitions of `output`, the last written first. Without an output, those of the inputs.
+/// The leaders of the partitions of `output`, the last written first. Without an output, those of the inputs. If no rule
+/// names a topic, those of the partitions that the service has fetched or written.
 pub(crate) async fn used_leaders(
     harness: &Harness<'_>,
     output: Option<&str>,
 ) -> Outcome<Vec<NodeId>> {
     let checker = harness.checker();
+    let traffic = &checker.recording.traffic;
+    let written = traffic.batches.iter().rev().map(|batch| &batch.partition);
+    let fetched = traffic.fetches.iter().rev().map(|fetch| &fetch.partition);
+    let inputs = checker.input_ends();
     let used: Vec<_> = match output {
-        Some(output) => {
-            let batches = checker.recording.traffic.batches.iter().rev();
-            batches
-                .map(|batch| batch.partition.clone())
-                .filter(|partition| *partition.topic == *output)
-                .collect()
-        }
-        None => checker.input_ends().into_keys().collect(),
+        Some(output) => written
+            .filter(|partition| *partition.topic == *output)
+            .collect(),
+        None if inputs.is_empty() => fetched.chain(written).collect(),
+        None => inputs.keys().collect(),
     };
     let leaders = harness.environment().leaders().await?;
     Ok(used
-        .iter()
+        .into_iter()
         .filter_map(|partition| leaders.get(partition).copied())
         .collect())
 }

@@ -78,6 +78,11 @@ EARLY_FLUSH = Defect(
 )
 OFFSET_FETCH_STALL = Defect("stalls after NOT_COORDINATOR for OffsetFetch", f"{LIBRDKAFKA}/issues/5586", "/5586")
 SEND_OFFSETS_HANG = Defect("hangs after it has lost the group's coordinator", f"{LIBRDKAFKA}/issues/5511", "/551[12]")
+UNSTABLE_RESET = Defect(
+    "resets its position if a rebalance meets an open transaction",
+    f"{OUR_REPORTS}/librdkafka_unstable_offsets.md",
+    "open transaction blocks",
+)
 BATCH_NOT_REBUILT = Defect("cannot rebuild a large batch for a retry", f"{LIBRDKAFKA}/pull/4750", "/47(50|36)")
 SEQUENCE_RESET = Defect("loses records after stale Metadata", f"{LIBRDKAFKA}/pull/3672", "/3672")
 EMPTY_ABORT = Defect(
@@ -130,7 +135,7 @@ CURRENT = [
     Release(STREAMS, "4.4.0", False),
     Release(STREAMS, "4.4.0", True),
     Release(CONFLUENT, "2.16.0", False, (OFFSET_FETCH_STALL,)),
-    Release(CONFLUENT, "2.16.0", True, (OFFSET_FETCH_STALL,), (SEND_OFFSETS_HANG,)),
+    Release(CONFLUENT, "2.16.0", True, (OFFSET_FETCH_STALL,), (SEND_OFFSETS_HANG, UNSTABLE_RESET)),
     Release(FRANZ, "1.22.4", False),
     Release(FRANZ, "1.22.4", True),
     Release(SARAMA, "1.62.0", False),

@@ -3,6 +3,7 @@
 //! A client's release alone proves nothing. Each defect has a signature: a sequence of requests that only this defect
 //! causes. [`table`] lists the defects, and [`signatures`] has the sequences.
 
+mod client_traffic;
 mod library;
 mod signatures;
 mod table;
@@ -11,8 +12,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use self::client_traffic::ClientTraffic;
 use self::library::{ClientLibrary, Library, Release};
-use self::signatures::{ClientTraffic, SignatureMatch};
+use self::signatures::SignatureMatch;
 use self::table::DEFECTS;
 use crate::Recording;
 use crate::finding::{Finding, FindingKind, Severity};

@@ -4,22 +4,18 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::ErrorCode;
-use chronik_supervisor::traffic::{BatchResult, Client, IncidentKind, SentBatch, Traffic};
-use chronik_supervisor::{Fault, FaultApi, ProcessFault, ServiceFault};
+use chronik_supervisor::traffic::{IncidentKind, Resumption, SentBatch};
+use chronik_supervisor::{FaultApi, ServiceFault};
 use kafka_protocol::ResponseError;
 
-use crate::Recording;
-use crate::checks::FirstBatchBySequence;
+use super::client_traffic::{ClientTraffic, RECONNECT_TIMEOUT, error_of};
 use crate::checks::disturbances::disturbances;
-use crate::fault::KAFKA_OUTAGE;
-use crate::finding::{Finding, FindingKind};
+use crate::finding::FindingKind;
 use crate::outcome::BatchState;
 use crate::report::format::{format_count, format_seconds};
 
 /// Clients repeat a request within a second. One that has not done so after this time has dropped it.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
-/// A client may wait for up to 10 s before it connects again. After this time, it has given up.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// A service that exits this often in a row does not recover.
 const REPEATED_EXITS: usize = 2;
 /// librdkafka fails to rebuild a batch only if it wakes up between the retry times of the first and the last record. Those
@@ -35,24 +31,10 @@ const TRANSACTION_REQUESTS: [FaultApi; 5] = [
 /// The keys of an abort marker and of a commit marker.
 const MARKER_KEYS: [&str; 2] = ["\0\0\0\0", "\0\0\0\u{1}"];
 
-/// The recording, as far as it concerns one client.
-pub(super) struct ClientTraffic<'a> {
-    pub recording: &'a Recording,
-    pub findings: &'a [Finding],
-    pub index: usize,
-}
-
 pub(super) struct SignatureMatch {
     pub at: Duration,
     /// Describes the traffic for the user.
     pub text: String,
-}
-
-/// A response with an error.
-#[derive(Clone, Copy)]
-struct ErrorResponse {
-    at: Duration,
-    code: i16,
 }
 
 impl SignatureMatch {
@@ -64,115 +46,6 @@ impl SignatureMatch {
     }
 }
 
-impl<'a> ClientTraffic<'a> {
-    fn traffic(&self) -> &'a Traffic {
-        &self.recording.traffic
-    }
-
-    fn client(&self) -> &'a Client {
-        &self.traffic().clients[self.index]
-    }
-
-    fn batches(&self) -> impl DoubleEndedIterator<Item = &'a SentBatch> {
-        self.traffic()
-            .batches
-            .iter()
-            .filter(|batch| batch.client == self.index)
-    }
-
-    fn refusals(&self, api: FaultApi) -> impl DoubleEndedIterator<Item = ErrorResponse> {
-        let incidents = self.traffic().incidents.iter();
-        incidents.filter_map(move |incident| match incident.kind {
-            IncidentKind::Error(refused, code)
-                if refused == api && incident.client == self.index =>
-            {
-                Some(ErrorResponse {
-                    at: incident.at,
-                    code,
-                })
-            }
-            _ => None,
-        })
-    }
-
-    fn has_succeeded_since(&self, api: FaultApi, time: Duration) -> bool {
-        self.client()
-            .last_success
-            .get(&api)
-            .is_some_and(|success| success.at > time)
-    }
-
-    /// Whether such a request has had a result that the library passes on to the service: a success, or an error that
-    /// the library does not retry. A stall after that may be the service's own.
-    fn has_result_since(&self, api: FaultApi, time: Duration) -> bool {
-        self.has_succeeded_since(api, time) || self.has_final_error_since(api, time)
-    }
-
-    fn has_final_error_since(&self, api: FaultApi, time: Duration) -> bool {
-        let is_final =
-            |code| ResponseError::try_from_code(code).is_some_and(|error| !error.is_retriable());
-        self.refusals(api)
-            .any(|refusal| refusal.at > time && is_final(refusal.code))
-    }
-
-    /// The times at which an instance of the service has ended in one of these ways.
-    fn ends(&self, ways: &'a [ServiceFault]) -> impl Iterator<Item = Duration> {
-        self.traffic()
-            .faults
-            .iter()
-            .filter(|period| matches!(period.fault, Fault::Application(way) if ways.contains(&way)))
-            .map(|period| period.began)
-    }
-
-    /// Whether inputs are waiting, `silence` has passed after `since`, and no instance has ended in that time.
-    fn is_stalled(&self, since: Duration, silence: Duration) -> bool {
-        const STALLS: [FindingKind; 3] = [
-            FindingKind::Pending,
-            FindingKind::StuckGroup,
-            FindingKind::StoppedConsumer,
-        ];
-        let mut ends = self.ends(&[ServiceFault::Kill, ServiceFault::Stop, ServiceFault::Exit]);
-        self.findings
-            .iter()
-            .any(|finding| STALLS.contains(&finding.kind))
-            && self.traffic().now >= since + silence
-            && ends.all(|end| end < since)
-    }
-
-    /// Looks at the node that last served this kind of request. Returns when that node was killed or stopped, if the client
-    /// has stalled since. During a graceful stop, a node may still serve some requests.
-    fn stall_after_node_exit(&self, api: FaultApi) -> Option<Duration> {
-        let success = self.client().last_success.get(&api)?;
-        let exits =
-            [ProcessFault::Kill, ProcessFault::Stop].map(|how| Fault::Process(success.node, how));
-        let exit = self.traffic().faults.iter().find(|period| {
-            exits.contains(&period.fault) && period.ended.is_none_or(|ended| ended > success.at)
-        })?;
-        let silence = exit.began.saturating_sub(success.at) + KAFKA_OUTAGE + RECONNECT_TIMEOUT;
-        self.is_stalled(success.at, silence).then_some(exit.began)
-    }
-
-    fn stall_after_coordinator_exit(&self) -> Option<Duration> {
-        self.stall_after_node_exit(FaultApi::EndTxn)
-            .or_else(|| self.stall_after_node_exit(FaultApi::TxnOffsetCommit))
-    }
-
-    /// The batches with the sequence number of an earlier batch that had other records.
-    fn reused_sequences(&self) -> impl Iterator<Item = &'a SentBatch> {
-        let without_error = self.batches().filter(|batch| error_of(batch).is_none());
-        let first_batches = FirstBatchBySequence::new(without_error);
-        self.batches()
-            .filter(move |batch| first_batches.is_reuse(batch))
-    }
-}
-
-fn error_of(batch: &SentBatch) -> Option<ResponseError> {
-    match batch.result {
-        BatchResult::Unacked { error, .. } => ResponseError::try_from_code(error?),
-        BatchResult::Acked { .. } => None,
-    }
-}
-
 fn describe_reuse(batch: &SentBatch) -> SignatureMatch {
     let event = format!(
         "new records for {} had the sequence number {} of earlier ones",
@@ -181,15 +54,41 @@ fn describe_reuse(batch: &SentBatch) -> SignatureMatch {
     SignatureMatch::new(batch.sent, &event)
 }
 
-pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
-    let reset = own.traffic().resumptions.iter().find(|resumption| {
+/// The times that the client has applied `auto.offset.reset` after an error of OffsetFetch.
+fn resets_after_error<'a>(own: &ClientTraffic<'a>) -> impl Iterator<Item = &'a Resumption> {
+    own.traffic().resumptions.iter().filter(|resumption| {
         resumption.client == own.index && resumption.follows_error && resumption.has_jumped()
-    })?;
+    })
+}
+
+fn describe_reset(reset: &Resumption) -> SignatureMatch {
     let event = format!(
         "its OffsetFetch had failed, and it read {} from offset {} instead of the committed offset {}",
         reset.partition, reset.position, reset.committed
     );
-    Some(SignatureMatch::new(reset.at, &event))
+    SignatureMatch::new(reset.at, &event)
+}
+
+pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
+    resets_after_error(own).next().map(describe_reset)
+}
+
+/// The library resets right after the rebalance. A service that seeks after its own query for the committed offsets has
+/// failed would first wait for the timeout of that query.
+pub(super) fn resets_during_open_transaction(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
+    let traffic = own.traffic();
+    let last_unstable = traffic.offsets_unstable_at?;
+    let follows_rebalance = |reset: &&Resumption| {
+        traffic.incidents.iter().any(|incident| {
+            incident.client == own.index
+                && incident.kind == IncidentKind::Rebalance
+                && incident.at <= last_unstable
+                && (incident.at..incident.at + RETRY_TIMEOUT).contains(&reset.at)
+        })
+    };
+    resets_after_error(own)
+        .find(follows_rebalance)
+        .map(describe_reset)
 }
 
 pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {

@@ -114,6 +114,18 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
     },
     KnownDefect {
         library: Librdkafka,
+        since: Release(1, 6, 1),
+        repaired_in: None,
+        behavior: "applies auto.offset.reset if its assignment changes while an open transaction blocks its OffsetFetch, and so skips or repeats records",
+        harm: WrongRecords,
+        report: None,
+        workaround: Some(
+            "set auto.offset.reset=error, give the group its first offsets yourself, and exit if poll returns that error",
+        ),
+        signature: signatures::resets_during_open_transaction,
+    },
+    KnownDefect {
+        library: Librdkafka,
         since: Release(2, 10, 0),
         repaired_in: None,
         behavior: "hangs in send_offsets_to_transaction after it has lost its connection to the coordinator of the group",

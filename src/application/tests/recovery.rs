@@ -248,6 +248,26 @@ fn a_stall_is_a_defect_of_the_library_only_with_its_release_and_its_requests() {
 }
 
 #[test]
+fn a_reset_is_a_defect_of_librdkafka_only_right_after_a_rebalance_during_an_open_transaction() {
+    let rebalanced = || {
+        let run = up_to_date().with_library("librdkafka 2.16.0").resumed(1);
+        run.with(|run| {
+            run.traffic.incidents.push(Incident {
+                client: 0,
+                at: run.traffic.now,
+                kind: IncidentKind::Rebalance,
+            });
+        })
+    };
+    let blocked =
+        || rebalanced().with(|run| run.traffic.offsets_unstable_at = Some(run.traffic.now));
+    let has_defect = |run: Run| run.resumed_after_error(0).report().has(LibraryDefect);
+    assert!(has_defect(blocked()));
+    assert!(!has_defect(blocked().after(10)));
+    assert!(!has_defect(rebalanced()));
+}
+
+#[test]
 fn a_stall_that_a_later_release_repairs_is_an_error() {
     let hung = |id: &'static str| {
         behind()

@@ -82,7 +82,7 @@ pub const PRODUCER_ID_EXPIRATION: Duration = Duration::from_hours(24);
 pub const TRANSACTIONAL_ID_EXPIRATION: Duration = Duration::from_hours(7 * 24);
 /// The coordinator aborts a transaction this long after its timeout. Kafka looks for such transactions every 10 s, so a
 /// producer usually notices the timeout first, and aborts by itself. librdkafka needs up to a second for that. Without the
-/// delay, it would always be fenced instead, and the code that handles its abort would never run.
+/// delay, the coordinator would always fence the producer first, and the service's code for an abort would never run.
 pub const TRANSACTION_ABORT_DELAY: Duration = Duration::from_secs(2);
 /// Maximum size of a frame on the Kafka port.
 pub const MAX_FRAME_BYTES: usize = 100 << 20;

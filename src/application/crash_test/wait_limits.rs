@@ -16,7 +16,8 @@ pub const STEP_TIMEOUT: Duration = Duration::from_secs(75);
 pub const MIN_OUTAGE: Duration = Duration::from_secs(15);
 /// An outage outlasts ten attempts, after which Spring Kafka skips a record by default.
 pub(super) const MIN_ATTEMPTS: u32 = 11;
-/// For a service with a long back-off, an outage lasts up to this many times `--outage`.
+/// For a service with a long back-off, an outage lasts up to this many times `--outage`. An outage that outlasts a
+/// transaction timeout may be a few seconds longer.
 pub(super) const MAX_OUTAGE_FACTOR: u32 = 4;
 /// A round that has not seen the state that it aims at runs again, up to this many times in all.
 pub(super) const MAX_TRIES: u32 = 3;

@@ -1,8 +1,10 @@
-//! The questions about one client's requests that several signatures ask.
+//! Queries on the recorded traffic of one client, shared by the signatures.
 
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{BatchResult, Client, IncidentKind, SentBatch, Traffic};
+use chronik_supervisor::traffic::{
+    BatchResult, Client, IncidentKind, Partition, SentBatch, Traffic,
+};
 use chronik_supervisor::{Fault, FaultApi, ProcessFault, ServiceFault};
 use kafka_protocol::ResponseError;
 
@@ -57,6 +59,28 @@ impl<'a> ClientTraffic<'a> {
             }
             _ => None,
         })
+    }
+
+    /// The times at which the client has joined a new generation of its group.
+    pub(super) fn rebalances(&self) -> impl Iterator<Item = Duration> {
+        self.traffic()
+            .incidents
+            .iter()
+            .filter(|incident| {
+                incident.client == self.index && incident.kind == IncidentKind::Rebalance
+            })
+            .map(|incident| incident.at)
+    }
+
+    /// Returns zero if the client had not fetched the partition by then.
+    pub(super) fn last_fetch_before(&self, partition: &Partition, time: Duration) -> Duration {
+        self.traffic()
+            .fetches
+            .iter()
+            .rfind(|fetch| {
+                fetch.client == self.index && fetch.partition == *partition && fetch.at < time
+            })
+            .map_or(Duration::ZERO, |fetch| fetch.at)
     }
 
     pub(super) fn has_succeeded_since(&self, api: FaultApi, time: Duration) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::ErrorCode;
-use chronik_supervisor::traffic::{IncidentKind, Resumption, SentBatch};
+use chronik_supervisor::traffic::{Resumption, SentBatch};
 use chronik_supervisor::{FaultApi, ServiceFault};
 use kafka_protocol::ResponseError;
 
@@ -16,6 +16,9 @@ use crate::report::format::{format_count, format_seconds};
 
 /// Clients repeat a request within a second. One that has not done so after this time has dropped it.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
+/// librdkafka resets its position within this time after a rebalance. A service that seeks because its own query for the
+/// committed offsets has timed out usually does so later.
+const RESET_DELAY: Duration = Duration::from_secs(2);
 /// A service that exits this often in a row does not recover.
 const REPEATED_EXITS: usize = 2;
 /// librdkafka fails to rebuild a batch only if it wakes up between the retry times of the first and the last record. Those
@@ -54,7 +57,7 @@ fn describe_reuse(batch: &SentBatch) -> SignatureMatch {
     SignatureMatch::new(batch.sent, &event)
 }
 
-/// The times that the client has applied `auto.offset.reset` after an error of OffsetFetch.
+/// The resumptions at which the client has applied `auto.offset.reset` after an error of OffsetFetch.
 fn resets_after_error<'a>(own: &ClientTraffic<'a>) -> impl Iterator<Item = &'a Resumption> {
     own.traffic().resumptions.iter().filter(|resumption| {
         resumption.client == own.index && resumption.follows_error && resumption.has_jumped()
@@ -73,22 +76,23 @@ pub(super) fn resets_after_offset_fetch_error(own: &ClientTraffic<'_>) -> Option
     resets_after_error(own).next().map(describe_reset)
 }
 
-/// The library resets right after the rebalance. A service that seeks after its own query for the committed offsets has
-/// failed would first wait for the timeout of that query.
+/// The client must have waited for its offsets since an earlier rebalance. After a single rebalance, the service itself has
+/// chosen the position.
 pub(super) fn resets_during_open_transaction(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
-    let traffic = own.traffic();
-    let last_unstable = traffic.offsets_unstable_at?;
-    let follows_rebalance = |reset: &&Resumption| {
-        traffic.incidents.iter().any(|incident| {
-            incident.client == own.index
-                && incident.kind == IncidentKind::Rebalance
-                && incident.at <= last_unstable
-                && (incident.at..incident.at + RETRY_TIMEOUT).contains(&reset.at)
-        })
+    let last_unstable = own.traffic().offsets_unstable_at?;
+    let is_defect = |reset: &&Resumption| {
+        let waiting = own.last_fetch_before(&reset.partition, reset.at)..=reset.at;
+        let just_before = reset.at.saturating_sub(RESET_DELAY)..=reset.at;
+        let mut rebalances = own.rebalances().filter(|at| waiting.contains(at));
+        let has_new_assignment =
+            rebalances.next().is_some() && rebalances.any(|at| just_before.contains(&at));
+        // UNSTABLE_OFFSET_COMMIT is the only error of OffsetFetch that does not count as a refusal.
+        let has_other_error = own
+            .refusals(FaultApi::OffsetFetch)
+            .any(|refusal| just_before.contains(&refusal.at));
+        has_new_assignment && !has_other_error && last_unstable >= *just_before.start()
     };
-    resets_after_error(own)
-        .find(follows_rebalance)
-        .map(describe_reset)
+    resets_after_error(own).find(is_defect).map(describe_reset)
 }
 
 pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {

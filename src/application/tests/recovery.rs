@@ -40,6 +40,15 @@ impl Run {
         self.after(1)
     }
 
+    fn rebalanced(mut self) -> Self {
+        self.traffic.incidents.push(Incident {
+            client: 0,
+            at: self.traffic.now,
+            kind: IncidentKind::Rebalance,
+        });
+        self.after(1)
+    }
+
     fn succeeded(mut self, api: FaultApi) -> Self {
         let success = Success {
             at: self.traffic.now,
@@ -248,23 +257,25 @@ fn a_stall_is_a_defect_of_the_library_only_with_its_release_and_its_requests() {
 }
 
 #[test]
-fn a_reset_is_a_defect_of_librdkafka_only_right_after_a_rebalance_during_an_open_transaction() {
-    let rebalanced = || {
-        let run = up_to_date().with_library("librdkafka 2.16.0").resumed(1);
-        run.with(|run| {
-            run.traffic.incidents.push(Incident {
-                client: 0,
-                at: run.traffic.now,
-                kind: IncidentKind::Rebalance,
-            });
-        })
+fn a_reset_is_a_defect_of_librdkafka_only_after_a_second_rebalance_during_an_open_transaction() {
+    let joined = || {
+        up_to_date()
+            .with_library("librdkafka 2.16.0")
+            .resumed(1)
+            .rebalanced()
     };
     let blocked =
-        || rebalanced().with(|run| run.traffic.offsets_unstable_at = Some(run.traffic.now));
+        |run: Run| run.with(|run| run.traffic.offsets_unstable_at = Some(run.traffic.now));
     let has_defect = |run: Run| run.resumed_after_error(0).report().has(LibraryDefect);
-    assert!(has_defect(blocked()));
-    assert!(!has_defect(blocked().after(10)));
-    assert!(!has_defect(rebalanced()));
+    assert!(has_defect(blocked(joined().rebalanced())));
+    assert!(!has_defect(joined().rebalanced()));
+    assert!(!has_defect(blocked(joined())));
+    assert!(!has_defect(blocked(joined().fetched(1, 1).rebalanced())));
+    assert!(!has_defect(blocked(joined().rebalanced().after(10))));
+    let refused = joined()
+        .rebalanced()
+        .refused(FaultApi::OffsetFetch, ResponseError::NotCoordinator);
+    assert!(!has_defect(blocked(refused)));
 }
 
 #[test]

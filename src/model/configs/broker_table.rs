@@ -338,8 +338,8 @@ pub const BROKER: &[ConfigKey] = &[
                 .as_millis()
                 .to_string()
         }),
-        "How long after its timeout the coordinator aborts an open transaction, in ms. Kafka's default is 10000, and it \
-         aborts at some time within that interval.",
+        "How long after its timeout the coordinator aborts an open transaction, in ms. Kafka instead checks for \
+         timed-out transactions at this interval, by default every 10000 ms.",
     )
     .between(1, INT_MAX),
     int(

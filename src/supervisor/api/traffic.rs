@@ -294,7 +294,7 @@ pub struct Activity {
     pub features: BTreeSet<(FaultApi, RequestFeature)>,
     /// The transactional id in the latest EndTxn request.
     pub transactional_id: Option<String>,
-    /// The `transaction.timeout.ms` in the latest InitProducerId request with a transactional id.
+    /// The longest `transaction.timeout.ms` of a transactional producer so far.
     pub transaction_timeout: Option<Duration>,
     /// The responses with an error so far, injected or not.
     pub errors: BTreeMap<FaultApi, u64>,

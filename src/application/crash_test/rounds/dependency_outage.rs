@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_supervisor::DependencyFault;
 
 use super::shared::messages::{for_each_dependency, missed_dependency, record_fault};
-use super::shared::outage::{run_dependency_outage, wait_for_reaction};
+use super::shared::outage::{OutageBounds, run_dependency_outage, wait_for_reaction};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -41,7 +41,8 @@ async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) ->
     relay.cut_off();
     // With more inputs, the first attempts for those would look like retries.
     harness.feed(Input::Records(harness.feed_state().sample_count()))?;
-    let backoff = wait_for_reaction(harness, |_| relay.failures(), failures).await?;
+    let bounds = OutageBounds::new(harness.plan().outage);
+    let backoff = wait_for_reaction(harness, bounds, |_| relay.failures(), failures).await?;
 
     let under_load = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval);
     harness.pass_time(Load::Steady, under_load).await?;

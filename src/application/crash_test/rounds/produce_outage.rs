@@ -11,7 +11,7 @@ use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 use super::shared::for_each_output;
 use super::shared::messages::{batch_timeout, record_fault};
 use super::shared::outage::{
-    has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
+    OutageBounds, has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
 };
 use super::shared::requests::{feed_until_hit, missed};
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -22,7 +22,23 @@ use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
 const STEP: FaultApi = FaultApi::Produce;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_output(harness, test_output).await
+    for_each_output(harness, test_output).await?;
+    match harness.activity().transaction_timeout {
+        Some(timeout) if timeout >= outage_bounds(harness).minimum => {
+            let seconds = timeout.as_secs();
+            let needed = timeout
+                .as_millis()
+                .div_ceil(u128::from(MAX_OUTAGE_FACTOR) * 1000);
+            Err(RoundEnd::not_tested(format!(
+                "the writes failed for less than the transaction timeout of {seconds} s; to test what the service does after that timeout, use --outage {needed}s"
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn outage_bounds(harness: &Harness<'_>) -> OutageBounds {
+    OutageBounds::new(harness.plan().outage).outlasting(harness.activity().transaction_timeout)
 }
 
 /// The writes that fail.
@@ -140,7 +156,7 @@ async fn fail_until_reaction(
     }
     match failing.store_delay {
         Some(delay) => cut_off_dependencies(harness, delay).await,
-        None => wait_for_reaction(harness, failures, before).await,
+        None => wait_for_reaction(harness, outage_bounds(harness), failures, before).await,
     }
 }
 
@@ -159,7 +175,8 @@ async fn cut_off_dependencies(harness: &mut Harness<'_>, delay: Duration) -> Out
         return Ok(Duration::ZERO);
     }
     let new_failures = |harness: &Harness<'_>| harness.dependency_failures() - before;
-    wait_for_reaction(harness, new_failures, 0).await
+    let bounds = OutageBounds::new(harness.plan().outage);
+    wait_for_reaction(harness, bounds, new_failures, 0).await
 }
 
 async fn feed_until_failure(

@@ -12,7 +12,7 @@ use super::shared::messages::{
     MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
     record_fault, sweep_was_cut, try_without_tls,
 };
-use super::shared::outage::{run_dependency_outage, wait_for_reaction};
+use super::shared::outage::{OutageBounds, run_dependency_outage, wait_for_reaction};
 use crate::crash_test::dependency::{HeldRejection, Protocol, Statement};
 use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
@@ -100,7 +100,8 @@ async fn reject_until_reaction(
         record_fault(harness, dependency, DependencyFault::RejectRepeatedly).await?;
         relay.reject_each_like(statement.clone());
         harness.feed(Input::Sample(sample))?;
-        wait_for_reaction(harness, |_| relay.failures(), before).await
+        let bounds = OutageBounds::new(harness.plan().outage);
+        wait_for_reaction(harness, bounds, |_| relay.failures(), before).await
     })
     .await?;
     Ok(relay.failures() > failures)

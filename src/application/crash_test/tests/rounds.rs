@@ -215,6 +215,30 @@ async fn a_longer_outage_finds_a_service_that_gives_up_later() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_transaction_timeout_that_the_outage_does_not_reach_is_not_tested() {
+    for (outage, expected) in [(15, "untested"), (30, "pass")] {
+        let service = EXACTLY_ONCE.service();
+        service.cluster.lock().activity.transaction_timeout = Some(Duration::from_mins(2));
+        let mut plan = EXACTLY_ONCE.plan(&["produce-outage"]);
+        plan.outage = Duration::from_secs(outage);
+        let report = run_test(service, plan).await.unwrap();
+        assert_eq!(results(&report), ["pass", expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_is_killed_although_no_rule_names_a_topic() {
+    let subject = Subject {
+        rule: "exec:ids -> exec:ids",
+        ..SINK
+    };
+    assert_eq!(
+        results(&subject.test(&["leader-kill"]).await),
+        ["pass", "pass"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_waits_for_a_service_that_has_exited_and_starts_slowly() {
     let subject = SINK.with(Mistake::ExitsAndStartsSlowly(10));
     assert_eq!(

@@ -1,8 +1,8 @@
 //! Lets a fault of a write last until the service reacts: it exits, writes a dead letter, or stops retrying.
 //!
 //! A service that goes on retrying gets the fault for at least `--outage`, and for more than ten attempts if its back-off
-//! allows that. Ten is the default of Spring Kafka, which then skips the record. A service with transactions also gets the
-//! fault for longer than its transaction timeout, because its producer reports no error before that.
+//! allows that. Ten is the default of Spring Kafka, which then skips the record. The produce requests of a service with
+//! transactions also fail for longer than its transaction timeout, because its producer may report no error before that.
 
 use std::time::Duration;
 
@@ -25,27 +25,32 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 const MIN_BACKOFF_GROWTH: f64 = 3.0;
 const MAX_BACKOFF_GROWTH: f64 = 10.0;
 /// An outage outlasts the transaction timeout by this time, in which the producer or the coordinator aborts the transaction.
-const TIME_TO_ABORT: Duration = Duration::from_secs(5);
+const ABORT_MARGIN: Duration = Duration::from_secs(5);
 
 /// How long an outage lasts for a service that goes on retrying.
 #[derive(Debug, Clone, Copy)]
-struct OutageBounds {
-    minimum: Duration,
+pub(crate) struct OutageBounds {
+    pub minimum: Duration,
     /// The outage ends at this time even if the service has made few attempts.
     limit: Duration,
 }
 
 impl OutageBounds {
-    /// `outage` is the value of `--outage`. A transaction timeout above the limit is ignored, because it may be 15 minutes.
-    fn new(outage: Duration, transaction_timeout: Option<Duration>) -> Self {
-        let limit = MAX_OUTAGE_FACTOR * outage;
-        let minimum = match transaction_timeout {
-            Some(timeout) if timeout <= limit => outage.max(timeout + TIME_TO_ABORT),
-            _ => outage,
-        };
+    /// `outage` is the value of `--outage`.
+    pub(crate) fn new(outage: Duration) -> Self {
         Self {
-            minimum,
-            limit: limit.max(minimum),
+            minimum: outage,
+            limit: MAX_OUTAGE_FACTOR * outage,
+        }
+    }
+
+    /// Extends the outage beyond the timeout. Ignores a timeout above the limit, because waiting for it could take 15 minutes.
+    pub(crate) fn outlasting(self, transaction_timeout: Option<Duration>) -> Self {
+        let timeout = transaction_timeout.filter(|timeout| *timeout <= self.limit);
+        let aborted = timeout.map_or(Duration::ZERO, |timeout| timeout + ABORT_MARGIN);
+        Self {
+            minimum: self.minimum.max(aborted),
+            limit: self.limit.max(aborted),
         }
     }
 }
@@ -105,6 +110,7 @@ enum Outputs {
 /// from before the fault. Returns how long the service may still sleep before its next attempt.
 pub(crate) async fn wait_for_reaction(
     harness: &mut Harness<'_>,
+    bounds: OutageBounds,
     failures: impl Fn(&Harness<'_>) -> u64,
     before: u64,
 ) -> Outcome<Duration> {
@@ -117,10 +123,6 @@ pub(crate) async fn wait_for_reaction(
         })
         .await?;
     let began = Instant::now();
-    let bounds = OutageBounds::new(
-        harness.plan().outage,
-        harness.activity().transaction_timeout,
-    );
     let mut attempts = Attempts::default();
     let mut seen = before;
     let mut outputs = Outputs::Missing;
@@ -228,7 +230,7 @@ mod tests {
             if times.contains(second) {
                 attempts.note_failure(now);
             }
-            attempts.are_enough(now, OutageBounds::new(MIN_OUTAGE, None), outputs)
+            attempts.are_enough(now, OutageBounds::new(MIN_OUTAGE), outputs)
         });
         end.unwrap()
     }
@@ -260,7 +262,8 @@ mod tests {
     #[test]
     fn an_outage_outlasts_a_transaction_timeout_of_up_to_four_times_its_minimum() {
         let seconds_for = |timeout| {
-            let bounds = OutageBounds::new(MIN_OUTAGE, Some(Duration::from_secs(timeout)));
+            let bounds =
+                OutageBounds::new(MIN_OUTAGE).outlasting(Some(Duration::from_secs(timeout)));
             (bounds.minimum.as_secs(), bounds.limit.as_secs())
         };
         assert_eq!(seconds_for(10), (15, 60));

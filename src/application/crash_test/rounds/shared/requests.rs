@@ -143,7 +143,7 @@ pub(crate) async fn build_backlog(harness: &mut Harness<'_>) -> Outcome<FaultId>
 }
 
 /// The leaders of the partitions of `output`, the last written first. Without an output, those of the inputs. If no rule
-/// names a topic, those of the partitions that the service has fetched or written.
+/// names a topic, those of the partitions that the service has fetched, or else written.
 pub(crate) async fn used_leaders(
     harness: &Harness<'_>,
     output: Option<&str>,
@@ -151,14 +151,15 @@ pub(crate) async fn used_leaders(
     let checker = harness.checker();
     let traffic = &checker.recording.traffic;
     let written = traffic.batches.iter().rev().map(|batch| &batch.partition);
-    let fetched = traffic.fetches.iter().rev().map(|fetch| &fetch.partition);
+    let fetched = traffic.fetches.iter().map(|fetch| &fetch.partition);
     let inputs = checker.input_ends();
     let used: Vec<_> = match output {
         Some(output) => written
             .filter(|partition| *partition.topic == *output)
             .collect(),
-        None if inputs.is_empty() => fetched.chain(written).collect(),
-        None => inputs.keys().collect(),
+        None if !inputs.is_empty() => inputs.keys().collect(),
+        None if !traffic.fetches.is_empty() => fetched.collect(),
+        None => written.collect(),
     };
     let leaders = harness.environment().leaders().await?;
     Ok(used

@@ -99,7 +99,8 @@ impl ConnectionObserver {
             RequestKind::InitProducerId(init) => init.transactional_id.as_deref(),
             _ => None,
         };
-        if let Some(id) = fencing_id.filter(|id| !id.is_empty()) {
+        let fencing_id = fencing_id.filter(|id| !id.is_empty());
+        if let Some(id) = fencing_id {
             let step = match body {
                 RequestKind::InitProducerId(_) => FaultApi::InitProducerId,
                 _ => FaultApi::JoinGroup,
@@ -120,8 +121,8 @@ impl ConnectionObserver {
             RequestKind::Fetch(fetch) => self.note_positions(fetch),
             RequestKind::InitProducerId(init) if fencing_id.is_some() => {
                 let timeout_ms = u64::try_from(init.transaction_timeout_ms).ok();
-                self.recorder.lock().activity.transaction_timeout =
-                    timeout_ms.map(Duration::from_millis);
+                let longest = &mut self.recorder.lock().activity.transaction_timeout;
+                *longest = timeout_ms.map(Duration::from_millis).max(*longest);
             }
             RequestKind::EndTxn(end) => {
                 self.recorder.lock().activity.transactional_id =

@@ -125,6 +125,13 @@ ABORTED_FETCH_STALL = Defect(
     "/1256",
     "aborted-input",
 )
+# A mistake of the service can cause the same traffic, so the test does not name this defect.
+MOVED_PARTITION = Defect(
+    "loses the records of a partition whose leader has changed",
+    f"{OUR_REPORTS}/kafkajs_moved_partition.md",
+    "kafkajs_moved_partition",
+    "(leader|coordinator)-kill",
+)
 PRODUCER_ID_ZERO = Defect(
     "is fenced at each restart", f"{OUR_REPORTS}/platformatic_producer_id.md", "InitProducerId|producer id"
 )
@@ -170,7 +177,8 @@ PAIRS = [
     Release(KAFKA_PYTHON, "2.0.2", False, (MARKER_AS_RECORD,)),
     Release(KAFKA_PYTHON, "2.3.3", False),
     Release(KAFKAJS, "1.15.0", False, (ABORTED_FETCH_STALL,)),
-    Release(KAFKAJS, "1.16.0", False),
+    # Its partitioner differs from that of the feed, so one send has records for several brokers.
+    Release(KAFKAJS, "1.16.0", False, (), (MOVED_PARTITION,)),
 ]
 
 RELEASES = CURRENT + PAIRS

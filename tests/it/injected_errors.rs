@@ -1,17 +1,17 @@
 //! An injected error is one that Kafka could give: the cluster is in the state that the error reports.
 
-use chronik_client::admin::{Admin, CoordinatorOf};
+use chronik_client::admin::{Admin, CoordinatorOf, ProducerIdentity};
 use chronik_client::producer::{Acks, now_ms, produce_request};
-use chronik_client::transactions::init_request;
+use chronik_client::transactions::{TransactionProtocol, TransactionalProducer, init_request};
 use chronik_client::{BrokerAddress, BrokerProfile};
-use chronik_protocol::records::BatchBuilder;
+use chronik_protocol::records::{BatchBuilder, TransactionResult};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId, OffsetCommitRequest,
-    TopicName, TransactionalId,
+    ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId,
+    InitProducerIdResponse, OffsetCommitRequest, TopicName, TransactionalId,
 };
 
 use crate::support::cluster::{SOON, broker_at};
@@ -47,6 +47,21 @@ impl RelayedNode {
             "chronik-dev net fail {request_and_error} --count 1"
         ));
     }
+}
+
+async fn start_producer(broker: &Admin, id: &TransactionalId) -> InitProducerIdResponse {
+    until("the producer has an id", async || {
+        drop(
+            broker
+                .find_coordinator(CoordinatorOf::TransactionalId, id)
+                .await,
+        );
+        let started = broker.call(init_request(id, SOON)).await.unwrap();
+        (started.error_code == 0)
+            .then(|| started.clone())
+            .ok_or(format!("{started:?}"))
+    })
+    .await
 }
 
 #[tokio::test]
@@ -172,18 +187,7 @@ async fn a_producer_that_is_said_to_be_fenced_is_fenced() {
     let cluster = RelayedNode::start();
     let broker = cluster.connect().await;
     let id = TransactionalId("t".into());
-    let producer = until("the producer has an id", async || {
-        drop(
-            broker
-                .find_coordinator(CoordinatorOf::TransactionalId, &id)
-                .await,
-        );
-        let started = broker.call(init_request(&id, SOON)).await.unwrap();
-        (started.error_code == 0)
-            .then(|| started.clone())
-            .ok_or(format!("{started:?}"))
-    })
-    .await;
+    let producer = start_producer(&broker, &id).await;
     let commit = EndTxnRequest::default()
         .with_transactional_id(id)
         .with_producer_id(producer.producer_id)
@@ -197,4 +201,40 @@ async fn a_producer_that_is_said_to_be_fenced_is_fenced() {
         [code().await, code().await],
         [ResponseError::ProducerFenced.code(); 2]
     );
+}
+
+#[tokio::test]
+async fn a_write_that_gets_not_enough_replicas_opens_its_transaction_only_with_kip_890() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    for (protocol, expected) in [
+        (
+            TransactionProtocol::Classic,
+            ResponseError::InvalidTxnState.code(),
+        ),
+        (TransactionProtocol::NewEpochs, 0),
+    ] {
+        let id = TransactionalId("t".into());
+        let started = start_producer(&broker, &id).await;
+        let identity = ProducerIdentity {
+            id: started.producer_id.0,
+            epoch: started.producer_epoch,
+        };
+        let mut batch = BatchBuilder::new()
+            .producer(identity.id, identity.epoch, 0)
+            .transactional();
+        batch.push(now_ms(), None, Some(b"order"), &[]);
+        let write = produce_request("a", [(0, batch.build())], Acks::All, SOON);
+        let producer = TransactionalProducer {
+            id,
+            protocol,
+            identity,
+        };
+
+        cluster.fail_once("produce NOT_ENOUGH_REPLICAS");
+        broker.call(producer.produce_request(write)).await.unwrap();
+        // Only an open transaction can commit.
+        let commit = producer.end_request(TransactionResult::Commit);
+        assert_eq!(broker.call(commit).await.unwrap().error_code, expected);
+    }
 }

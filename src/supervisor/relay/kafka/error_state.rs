@@ -9,14 +9,20 @@ use std::time::Duration;
 use chronik_client::admin::{Admin, CoordinatorOf};
 use chronik_client::transactions::init_request;
 use chronik_client::{BrokerAddress, CallError};
+use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::{FetchRequest, RequestKind, TransactionalId};
+use kafka_protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
+use kafka_protocol::messages::{
+    AddPartitionsToTxnRequest, FetchRequest, ProduceRequest, RequestKind, TransactionalId,
+};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The relay's own producer starts no transaction, so any timeout that the broker accepts will do.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The session epoch that closes a fetch session (KIP-227).
 const CLOSING_EPOCH: i32 = -1;
+/// From this version of Produce on, the broker adds the partitions to the transaction (KIP-890).
+const IMPLICIT_ADD_VERSION: i16 = 12;
 
 /// Changes the cluster so that the error `code` is true for `request`. `node` is the address to which the client has sent
 /// the request. Fails if a node does not answer or refuses.
@@ -38,6 +44,48 @@ pub(super) async fn apply_to_cluster(
         }
         _ => Ok(()),
     }
+}
+
+/// Opens the transaction of a produce request that the relay refuses with the error `code`, if Kafka would have done so.
+///
+/// Kafka adds the partitions to the transaction before it counts the in-sync replicas. The transaction can then time out
+/// while its first write is still failing.
+pub(super) async fn open_transaction(
+    request: &RequestKind,
+    version: i16,
+    code: i16,
+    node: &BrokerAddress,
+) {
+    if let RequestKind::Produce(produce) = request
+        && version >= IMPLICIT_ADD_VERSION
+        && code == ResponseError::NotEnoughReplicas.code()
+        && let Some(add) = add_partitions_request(produce)
+    {
+        // Kafka returns the same error if it cannot reach the coordinator, so a failure here does not matter.
+        let id = &add.v3_and_below_transactional_id;
+        if let Ok(coordinator) = coordinator(node, CoordinatorOf::TransactionalId, id).await {
+            drop(coordinator.call(add).await);
+        }
+    }
+}
+
+/// `None` if `produce` is not part of a transaction.
+fn add_partitions_request(produce: &ProduceRequest) -> Option<AddPartitionsToTxnRequest> {
+    let id = produce.transactional_id.clone()?;
+    let first_partition = produce.topic_data.first()?.partition_data.first()?;
+    let header = BatchHeader::parse(first_partition.records.as_ref()?).ok()?;
+    let topics = produce.topic_data.iter().map(|topic| {
+        let indexes = topic.partition_data.iter().map(|partition| partition.index);
+        AddPartitionsToTxnTopic::default()
+            .with_name(topic.name.clone())
+            .with_partitions(indexes.collect())
+    });
+    let request = AddPartitionsToTxnRequest::default()
+        .with_v3_and_below_transactional_id(id)
+        .with_v3_and_below_producer_id(header.producer_id.into())
+        .with_v3_and_below_producer_epoch(header.producer_epoch)
+        .with_v3_and_below_topics(topics.collect());
+    Some(request)
 }
 
 async fn remove_member(request: &RequestKind, node: &BrokerAddress) -> Result<(), CallError> {

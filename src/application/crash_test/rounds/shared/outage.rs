@@ -24,8 +24,9 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 /// keeps one late attempt from causing a very long wait.
 const MIN_BACKOFF_GROWTH: f64 = 3.0;
 const MAX_BACKOFF_GROWTH: f64 = 10.0;
-/// An outage outlasts the transaction timeout by this time, in which the producer or the coordinator aborts the transaction.
-const ABORT_MARGIN: Duration = Duration::from_secs(5);
+/// An outage outlasts the transaction timeout by this time. Apache Kafka may need 10 s to notice the timeout and abort the
+/// transaction.
+const ABORT_MARGIN: Duration = Duration::from_secs(12);
 
 /// How long an outage lasts for a service that goes on retrying.
 #[derive(Debug, Clone, Copy)]
@@ -266,9 +267,9 @@ mod tests {
                 OutageBounds::new(MIN_OUTAGE).outlasting(Some(Duration::from_secs(timeout)));
             (bounds.minimum.as_secs(), bounds.limit.as_secs())
         };
-        assert_eq!(seconds_for(10), (15, 60));
-        assert_eq!(seconds_for(30), (35, 60));
-        assert_eq!(seconds_for(60), (65, 65));
+        assert_eq!(seconds_for(10), (22, 60));
+        assert_eq!(seconds_for(30), (42, 60));
+        assert_eq!(seconds_for(60), (72, 72));
         assert_eq!(seconds_for(900), (15, 60));
     }
 

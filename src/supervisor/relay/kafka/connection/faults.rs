@@ -15,7 +15,7 @@ use crate::api::{
 };
 use crate::relay::kafka::denials::is_denied;
 use crate::relay::kafka::error_response::{self, Rejection};
-use crate::relay::kafka::error_state::apply_to_cluster;
+use crate::relay::kafka::error_state::{apply_to_cluster, open_transaction};
 use crate::relay::kafka::result_codes::result_codes;
 
 /// The properties of a request that decide whether a fault hits it.
@@ -89,6 +89,9 @@ impl ClientConnection {
         };
         self.observer.note_rejection(fault, request, &rejection);
         self.make_error_true(fault, request, code).await?;
+        if let Some(step) = step {
+            open_transaction(request, step.version, code, self.route.broker()).await;
+        }
         Ok(Some(rejection))
     }
 

@@ -1,5 +1,5 @@
 # A cluster in one container, in place of a Kafka container. docs/image.md shows how to use it.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked

@@ -17,6 +17,7 @@ mod schemas;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::future::ready;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Query, Request};
@@ -241,19 +242,19 @@ async fn groups(browser: Browser) -> Result<Json<Vec<GroupDescription>>> {
 impl FromRequestParts<Self> for Browser {
     type Rejection = Infallible;
 
-    async fn from_request_parts(
+    fn from_request_parts(
         parts: &mut Parts,
         state: &Self,
-    ) -> std::result::Result<Self, Infallible> {
+    ) -> impl Future<Output = std::result::Result<Self, Infallible>> {
         let principal = match parts.extensions.get() {
-            Some(Login::SuperUser) => return Ok(state.clone()),
+            Some(Login::SuperUser) => return ready(Ok(state.clone())),
             Some(Login::User(principal)) => principal,
             None => &Principal::anonymous(),
         };
         let mut browser = state.clone();
         browser.brokers = browser.brokers.acting_as(principal);
         browser.recorded_brokers = browser.recorded_brokers.acting_as(principal);
-        Ok(browser)
+        ready(Ok(browser))
     }
 }
 

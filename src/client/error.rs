@@ -149,7 +149,7 @@ impl fmt::Debug for ErrorCode {
 pub enum CallError {
     #[error(transparent)]
     Client(#[from] ClientError),
-    #[error("{addr} returned {code}{}", .message.as_ref().map(|text| format!(": {text}")).unwrap_or_default())]
+    #[error("{addr} returned {code}{}", .message.as_ref().map_or_default(|text| format!(": {text}")))]
     Broker {
         addr: SocketAddr,
         code: ErrorCode,

@@ -22,11 +22,12 @@ const KEYWORDS: [(&str, &str); 9] = [
 
 /// The last part of the subject comes first, as in `CN=billing,O=Acme`.
 pub(crate) fn subject_text(subject: &Name) -> String {
-    let parts = subject.0.iter().rev().map(|part| {
-        let attributes: Vec<_> = part.0.iter().map(attribute_text).collect();
+    let parts: Vec<_> = subject.iter_rdn().collect();
+    let texts = parts.iter().rev().map(|part| {
+        let attributes: Vec<_> = part.iter().map(attribute_text).collect();
         attributes.join("+")
     });
-    parts.collect::<Vec<_>>().join(",")
+    texts.collect::<Vec<_>>().join(",")
 }
 
 fn attribute_text(attribute: &AttributeTypeAndValue) -> String {

@@ -145,7 +145,7 @@ fn subject_of(certificate: &CertificateDer<'_>) -> io::Result<Principal> {
     let parsed = Certificate::from_der(certificate)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
     Ok(Principal::user(&subject_text(
-        &parsed.tbs_certificate.subject,
+        parsed.tbs_certificate().subject(),
     )))
 }
 

@@ -184,7 +184,7 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
     let applier = MetadataApplier::default();
     let noop_term = applier.noop_term.subscribe();
     let ticks = watch::Sender::new(0);
-    let (cluster, requests) = connect(spec, log_ends_sender, &applier, &ticks).await?;
+    let (cluster, requests) = connect(spec, log_ends_sender, &applier, &ticks)?;
     start_metadata_group(&cluster, applier).await?;
     requests.cluster.send_replace(Some(cluster.clone()));
     let tasks = cluster.tasks.clone();
@@ -260,7 +260,7 @@ async fn release_memory(mut ticks: watch::Receiver<u64>) {
 }
 
 /// Opens the storage and connects to the peers.
-async fn connect(
+fn connect(
     spec: NodeSpec,
     log_ends: mpsc::Sender<(NodeId, LogEnds)>,
     metadata: &MetadataApplier,
@@ -283,7 +283,6 @@ async fn connect(
         broker: watch::Sender::new(None),
     });
     let links = Links::start(&spec, boot, Arc::<PeerRequestRouter>::clone(&requests))
-        .await
         .map_err(|error| FatalError::io("cannot bind the peer port", &error))?;
     let cluster = Cluster {
         boot,

@@ -201,8 +201,7 @@ impl<'a> HitBody<'a> {
             highlight: request
                 .highlight
                 .as_ref()
-                .map(|highlight| highlight.apply(&request.query, partition, record))
-                .unwrap_or_default(),
+                .map_or_default(|highlight| highlight.apply(&request.query, partition, record)),
             sort: hit.sort_values().collect(),
         }
     }

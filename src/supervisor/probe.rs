@@ -108,7 +108,7 @@ pub(crate) async fn add_node_details(status: &mut ClusterStatus, profile: &Broke
         }
     }
     let newest = answers.iter().max_by_key(|node| node.metadata.applied);
-    status.losses = newest.map(|node| node.losses.clone()).unwrap_or_default();
+    status.losses = newest.map_or_default(|node| node.losses.clone());
     status.retries = answers.into_iter().flat_map(|node| node.retries).collect();
     let brokers: Vec<_> = status
         .nodes

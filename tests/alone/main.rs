@@ -2,8 +2,6 @@
 //! with hundreds of partitions. They run
 //! one at a time, in a test program of their own.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
-
 mod aging;
 mod fault_commands;
 mod many_partitions;

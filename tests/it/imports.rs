@@ -208,8 +208,8 @@ fn the_import_check_reports_a_submodule_that_imports_from_a_higher_layer() {
     let upward = |file, source| upward_imports("node", "raft link", file, source);
     assert_eq!(upward("link/rpc.rs", "use crate::{raft::Vote};"), ["raft"]);
     assert_eq!(upward("link/mod.rs", "use super::raft;"), ["raft"]);
-    assert!(upward("link/rpc.rs", "use super::raft;").is_empty());
-    assert!(upward("raft/mod.rs", "use super::link;").is_empty());
+    assert_eq!(upward("link/rpc.rs", "use super::raft;"), [] as [String; 0]);
+    assert_eq!(upward("raft/mod.rs", "use super::link;"), [] as [String; 0]);
 }
 
 #[test]

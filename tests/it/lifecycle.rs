@@ -218,7 +218,7 @@ fn repeating_the_up_command_reuses_the_running_cluster() {
         (code, &refused["error"]["code"]),
         (2, &Value::from("USAGE"))
     );
-    assert!(!refused["error"]["hints"].as_array().unwrap().is_empty());
+    assert!(refused["error"]["hints"][0].is_string(), "{refused}");
     user.ok(&["down"]);
     assert_eq!(
         user.run(&["up", "-d", "--nodes", "5"]).status.code(),
@@ -274,7 +274,7 @@ fn the_up_command_names_a_node_that_fails_to_start_and_leaves_no_node_running() 
     let printed = describe_output(&failed);
     assert!(matches!(failed.status.code(), Some(4 | 5)), "{printed}");
     assert!(printed.contains("node-2"), "{printed}");
-    assert!(nodes_under(&user.cluster()).is_empty());
+    assert_eq!(nodes_under(&user.cluster()), [] as [i32; 0]);
 }
 
 #[test]
@@ -289,7 +289,7 @@ fn the_up_command_reports_what_a_node_was_waiting_for_if_startup_times_out() {
         "{message}"
     );
     assert!(message.contains("log: "), "{message}");
-    assert!(nodes_under(&user.cluster()).is_empty());
+    assert_eq!(nodes_under(&user.cluster()), [] as [i32; 0]);
 }
 
 /// A detached cluster must not hold locks or pipes of the shell that ran `up -d`.

@@ -56,7 +56,7 @@ async fn each_listener_has_its_own_protocol_principal_and_addresses() {
     let plain = metadata(&first_broker(&user, "BOOTSTRAP_SERVERS"), None, SOON)
         .await
         .unwrap();
-    assert!(plain.topics.is_empty());
+    assert_eq!(plain.topics, []);
 
     let external = first_broker(&user, "LISTENER_EXTERNAL_BOOTSTRAP_SERVERS");
     metadata(&external, None, SOON).await.unwrap_err();

@@ -1,7 +1,5 @@
 //! All integration tests, in one binary.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on ends")]
-
 mod acked_batches;
 mod acls;
 mod advice;

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::metadata_purge::{SMALL_SEGMENTS, assert_topics};
 use crate::support::cluster::{Cluster, Data, NODES};

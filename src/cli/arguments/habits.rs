@@ -192,6 +192,5 @@ fn cluster_option(words: &[OsString]) -> String {
         .flat_map(|word| word.splitn(2, '='))
         .skip_while(|part| *part != "--cluster")
         .nth(1);
-    name.map(|name| format!(" --cluster {name}"))
-        .unwrap_or_default()
+    name.map_or_default(|name| format!(" --cluster {name}"))
 }

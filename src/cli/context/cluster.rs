@@ -281,6 +281,6 @@ impl From<ControlError> for Failure {
             .into_iter()
             .chain(advice.unwrap_or_default())
             .fold(failure, Self::hint);
-        failure.with_details(error.details)
+        failure.with_details(*error.details)
     }
 }

@@ -70,7 +70,7 @@ fn describe(info: &PanicHookInfo<'_>, node: Option<NodeId>) -> Panic {
         time: timestamp(SystemTime::now()),
         node,
         is_fatal: !is_contained(),
-        location: info.location().map(ToString::to_string).unwrap_or_default(),
+        location: info.location().map_or_default(ToString::to_string),
         message: escape(&message),
     }
 }

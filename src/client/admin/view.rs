@@ -178,7 +178,7 @@ fn topic_view(topic: MetadataResponseTopic, ids: &BrokerIds) -> TopicView {
         .collect();
     partitions.sort_by_key(|partition| partition.index);
     TopicView {
-        name: topic.name.map(|name| name.to_string()).unwrap_or_default(),
+        name: topic.name.map_or_default(|name| name.to_string()),
         id: (!topic.topic_id.is_nil()).then_some(TopicId(topic.topic_id)),
         internal: topic.is_internal,
         error: ErrorCode::of(topic.error_code),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use chronik_platform::sync_time;
 use futures::future::LocalBoxFuture;
 use hdrhistogram::Histogram;
-use rand::RngCore;
+use rand::Rng;
 use tokio::task::JoinSet;
 
 use crate::admin::NewTopic;

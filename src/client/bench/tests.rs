@@ -26,7 +26,7 @@ async fn run(in_flight: u32) -> (FakeCluster, BenchReport) {
     assert_eq!(cluster.topics().len(), 1);
     let report = bench.run(Box::new(drop)).await.unwrap();
     bench.clean_up().await.unwrap();
-    assert!(cluster.topics().is_empty());
+    assert_eq!(cluster.topics(), [] as [String; 0]);
     (cluster, report)
 }
 

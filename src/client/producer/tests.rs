@@ -108,7 +108,7 @@ async fn queued_records_form_one_batch_per_partition() {
         assert_eq!(outcome.offsets(partition), dense(10));
     }
     assert_eq!(cluster.batch_record_counts(), [10, 10, 10]);
-    assert!(outcome.failed.is_empty());
+    assert_eq!(outcome.failed, [] as [String; 0]);
 }
 
 #[tokio::test]
@@ -125,7 +125,7 @@ async fn the_producer_delivers_a_100_kb_record() {
     producer.push(0, record, Instant::now()).unwrap();
     let outcome = drain(&mut producer).await;
     assert_eq!(outcome.offsets(0), [0]);
-    assert!(outcome.failed.is_empty());
+    assert_eq!(outcome.failed, [] as [String; 0]);
 }
 
 #[tokio::test]
@@ -154,7 +154,7 @@ async fn a_leader_change_neither_loses_nor_duplicates_records() {
             .iter()
             .all(|error| error == "NotLeaderOrFollower (6)")
     );
-    assert!(!outcome.failed.is_empty());
+    assert_ne!(outcome.failed, [] as [String; 0]);
 }
 
 #[tokio::test]
@@ -212,7 +212,7 @@ async fn the_producer_retries_and_loses_no_record_when_the_partition_leader_is_k
     }
     assert_eq!(outcome.offsets_from(0, 5), [5, 6, 7, 8, 9]);
     assert_eq!(outcome.offsets(1), dense(5));
-    assert!(outcome.gave_up.is_empty());
+    assert_eq!(outcome.gave_up, []);
 }
 
 impl Outcome {

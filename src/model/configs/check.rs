@@ -29,7 +29,7 @@ impl ConfigEffect {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    #[error("unknown {noun} {name:?}{}", nearest.map(|nearest| format!("; did you mean {nearest}?")).unwrap_or_default())]
+    #[error("unknown {noun} {name:?}{}", nearest.map_or_default(|nearest| format!("; did you mean {nearest}?")))]
     Unknown {
         noun: &'static str,
         name: String,

@@ -109,9 +109,7 @@ impl Engine {
     /// Returns the highest request version that clients may send to this engine, by API key. Lists only the APIs for
     /// which the engine advertises higher versions that do not work.
     pub fn max_versions(&self) -> BTreeMap<i16, i16> {
-        self.file()
-            .map(|file| file.max_versions.clone())
-            .unwrap_or_default()
+        self.file().map_or_default(|file| file.max_versions.clone())
     }
 
     /// How long the `stop` command waits for a signaled node to exit before it sends SIGKILL.

@@ -121,12 +121,8 @@ impl Links {
     /// Listens on the Raft port, connects to all peers and starts the failure detector. `handler` serves the peers'
     /// requests. `boot` identifies this run of the node process, so that peers can detect a restart.
     ///
-    /// Fails if the port cannot be bound or the ping thread cannot start.
-    #[expect(
-        clippy::unused_async,
-        reason = "it needs a runtime to run in, and says so"
-    )]
-    pub(crate) async fn start(
+    /// Fails if the port cannot be bound or the ping thread cannot start. Panics outside a Tokio runtime.
+    pub(crate) fn start(
         spec: &NodeSpec,
         boot: BootId,
         handler: Arc<dyn PeerHandler>,

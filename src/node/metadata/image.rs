@@ -272,8 +272,7 @@ impl MetadataImage {
     /// is 0 if there was no loss.
     pub(crate) fn loss(&self, id: GroupId) -> RecordLoss {
         self.partition(id)
-            .map(|partition| partition.loss)
-            .unwrap_or_default()
+            .map_or_default(|partition| partition.loss)
     }
 
     /// The partitions that have lost records, each with its last loss.

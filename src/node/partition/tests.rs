@@ -84,9 +84,7 @@ impl SingleReplica {
     pub(crate) async fn start(directory: &Path) -> Self {
         let spec = spec(directory);
         let (storage, _) = Storage::open(directory, OPTIONS).unwrap();
-        let links = Links::start(&spec, BootId(1), Arc::new(NoPeers))
-            .await
-            .unwrap();
+        let links = Links::start(&spec, BootId(1), Arc::new(NoPeers)).unwrap();
         let ticks = watch::Sender::new(0);
         let leaders = LeaderTable::default();
         let context = NodeContext {
@@ -236,7 +234,7 @@ async fn read_committed_returns_transactional_records_only_after_the_commit() {
     assert_eq!(node.write(0, 1).await, Ok(1));
     let offsets = node.partition.offsets();
     assert_eq!((offsets.last_stable, offsets.high_watermark), (0, 2));
-    assert!(node.committed().await.is_empty());
+    assert_eq!(node.committed().await, [] as [String; 0]);
     let mut moved = node.partition.watch_offsets();
     moved.mark_unchanged();
     node.end(0, TransactionResult::Commit).await.unwrap();
@@ -317,7 +315,7 @@ async fn a_partition_remembers_its_open_and_aborted_transactions_after_a_restart
     );
     assert_eq!(node.partition.offsets().last_stable, 2);
     assert_eq!(node.partition.producers_state(), before);
-    assert!(node.committed().await.is_empty());
+    assert_eq!(node.committed().await, [] as [String; 0]);
     node.end(0, TransactionResult::Commit).await.unwrap();
     let committed = node.committed().await;
     assert_eq!((committed.len(), committed[0].as_str()), (21, "1"));

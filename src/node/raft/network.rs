@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
+use std::future::ready;
 use std::iter::successors;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -58,8 +59,8 @@ pub(super) struct PeerNetworkFactory {
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
     type Network = PeerNetwork;
 
-    async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> PeerNetwork {
-        PeerNetwork {
+    fn new_client(&mut self, target: u64, _node: &EmptyNode) -> impl Future<Output = PeerNetwork> {
+        ready(PeerNetwork {
             links: self.links.clone(),
             group: self.group,
             target: MemberId(target),
@@ -68,7 +69,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
             failed_appends: Arc::clone(&self.failed_appends),
             backoff_while_down: BACKOFF_WHILE_DOWN,
             kind: AppendKind::Replication,
-        }
+        })
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &EmptyNode) -> PeerNetwork {
@@ -338,7 +339,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_replication_of_partitions_waits_for_a_follower_without_free_slots() {
-        let links = links_without_peers().await;
+        let links = links_without_peers();
         let directory = tempfile::tempdir().unwrap();
         let options = StorageOptions {
             sync: SyncMode::Simulated,

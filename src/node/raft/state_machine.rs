@@ -3,6 +3,7 @@
 //! It tracks the applied position and the membership, passes entries to the group's [`Applier`],
 //! and stores the state whenever a segment is sealed.
 
+use std::future::ready;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -127,8 +128,10 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
     type SnapshotData = Bytes;
     type SnapshotBuilder = GroupSnapshotBuilder;
 
-    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
-        Ok((self.applied, self.membership.clone()))
+    fn applied_state(
+        &mut self,
+    ) -> impl Future<Output = io::Result<(Option<LogId>, StoredMembership)>> {
+        ready(Ok((self.applied, self.membership.clone())))
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -157,12 +160,12 @@ impl RaftStateMachine<TypeConfig> for GroupStateMachine {
         Some(self.get_snapshot_builder().await)
     }
 
-    async fn get_snapshot_builder(&mut self) -> GroupSnapshotBuilder {
+    fn get_snapshot_builder(&mut self) -> impl Future<Output = GroupSnapshotBuilder> {
         let at = *self.next_snapshot.lock().expect("no holder panics");
-        GroupSnapshotBuilder {
+        ready(GroupSnapshotBuilder {
             log: self.log.clone(),
             at,
-        }
+        })
     }
 
     /// Stores the received state before it empties the log. If the process is killed in between,

@@ -291,9 +291,7 @@ impl Reader<'_> {
     /// The headers of an entry's batches that end after offset `from`.
     fn headers_of(&self, index: u64, from: i64) -> io::Result<Vec<BatchHeader>> {
         let chunk = self.chunk(index..index + 1, 0)?;
-        let pieces = chunk
-            .map(ConsecutiveEntries::into_batch_buffers)
-            .unwrap_or_default();
+        let pieces = chunk.map_or_default(ConsecutiveEntries::into_batch_buffers);
         let headers = pieces
             .iter()
             .flat_map(|piece| batches::iter_batches(piece))

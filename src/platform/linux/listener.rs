@@ -107,8 +107,8 @@ mod tests {
     fn the_tcp_table_lookup_finds_only_listening_sockets_that_occupy_the_given_port() {
         assert_eq!(listening_inodes(TABLE, 0x2384), [4711]);
         assert_eq!(listening_inodes(TABLE, 0x2385), [4714]);
-        assert!(listening_inodes(TABLE, 1).is_empty());
-        assert!(listening_inodes("", 1).is_empty());
+        assert_eq!(listening_inodes(TABLE, 1), [] as [u64; 0]);
+        assert_eq!(listening_inodes("", 1), [] as [u64; 0]);
     }
 
     #[test]

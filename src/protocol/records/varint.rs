@@ -56,7 +56,7 @@ pub(super) fn put(out: &mut BytesMut, value: i64) {
 /// Number of bytes that [`put`] writes.
 pub(super) fn size(value: i64) -> usize {
     let raw = ((value << 1) ^ (value >> 63)) as u64;
-    (u64::BITS - raw.leading_zeros()).div_ceil(7).max(1) as usize
+    raw.bit_width().div_ceil(7).max(1) as usize
 }
 
 #[cfg(test)]

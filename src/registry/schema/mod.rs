@@ -309,9 +309,7 @@ fn compact_json(text: &str) -> String {
         Regex::new(r#"("(?:[^"\\]|\\.)*")|\s+"#).expect("the expression is valid")
     });
     let respell = |token: &regex::Captures<'_>| {
-        serde_json::from_str::<Value>(&token[0])
-            .map(|string| string.to_string())
-            .unwrap_or_default()
+        serde_json::from_str::<Value>(&token[0]).map_or_default(|string| string.to_string())
     };
     SPACE.replace_all(text, respell).into_owned()
 }

@@ -7,7 +7,7 @@
 use chronik_model::{Capability, NodeId};
 use chronik_supervisor::{DiskFault, Fault, FileClass};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{SMALL_SEGMENTS, load_orders};
 use crate::error::ScenarioError;

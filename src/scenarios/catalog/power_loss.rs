@@ -10,7 +10,7 @@ use std::time::Duration;
 use chronik_model::Capability;
 use chronik_supervisor::{ControlError, DiskFault, Fault};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::load_orders;
 use crate::error::ScenarioError;

@@ -10,8 +10,7 @@ pub fn title(name: &str) -> String {
         let mut letters = word.chars();
         letters
             .next()
-            .map(|first| first.to_uppercase().to_string())
-            .unwrap_or_default()
+            .map_or_default(|first| first.to_uppercase().to_string())
             + letters.as_str()
     });
     words.collect::<Vec<_>>().join(" ")

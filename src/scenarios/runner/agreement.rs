@@ -70,10 +70,7 @@ fn described(partition: &PartitionView) -> String {
     let leader = partition
         .leader
         .map_or_else(|| "no leader".into(), |node| format!("leader {node}"));
-    let error = partition
-        .error
-        .map(|code| format!(", {code}"))
-        .unwrap_or_default();
+    let error = partition.error.map_or_default(|code| format!(", {code}"));
     format!(
         "partition {} with {leader}, epoch {}, replicas {:?}, ISR {:?}{error}",
         partition.index,

@@ -276,11 +276,7 @@ impl ScenarioRun {
             return self.acked_end(partition);
         }
         self.context.recorder.with_history(|history| {
-            let since = history
-                .phases
-                .last()
-                .map(|mark| mark.at)
-                .unwrap_or_default();
+            let since = history.phases.last().map_or_default(|mark| mark.at);
             history
                 .attempts
                 .iter()

@@ -340,7 +340,7 @@ impl ScenarioRun {
                     client,
                     partition,
                     end: end.min(self.required_end_offset(partition)),
-                    acked_at: ack.map(|ack| ack.at).unwrap_or_default(),
+                    acked_at: ack.map_or_default(|ack| ack.at),
                     kind,
                 }
             });

@@ -289,7 +289,7 @@ mod tests {
         let listed = |bytes| data(bytes).with_aborted_transactions(Some(vec![aborted.clone()]));
         assert_eq!(values(listed(&bytes)), [3, 4]);
         let wrong_marker = transactions(TransactionResult::Commit);
-        assert!(values(listed(&wrong_marker)).is_empty());
+        assert_eq!(values(listed(&wrong_marker)), [] as [u64; 0]);
     }
 
     #[test]

@@ -54,7 +54,7 @@ fn boolean(body: &Value, context: &mut ParseContext, depth: usize) -> Parsed<Que
         "must, filter, should, must_not, minimum_should_match",
     )?;
     let mut clauses = |key: &str| -> Parsed<Vec<Query>> {
-        let values = object.get(key).map(as_list).unwrap_or_default();
+        let values = object.get(key).map_or_default(as_list);
         values
             .iter()
             .map(|value| query(value, context, depth + 1))

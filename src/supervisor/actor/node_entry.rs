@@ -188,7 +188,7 @@ impl NodeEntry {
     pub(super) fn view(&self, leader: Option<NodeId>) -> NodeView {
         let state = self.state();
         let leader = leader.filter(|_| state.can_answer());
-        let observed = Some(&self.observed).filter(|_| self.has_process());
+        let observed = self.has_process().then_some(&self.observed);
         NodeView {
             id: self.id,
             name: self.id.to_string(),
@@ -213,8 +213,7 @@ impl NodeEntry {
             load: None,
             has_lost_entries: observed.is_some_and(|observed| observed.lost_entries),
             connected_peers: observed
-                .map(|observed| observed.linked.iter().copied().collect())
-                .unwrap_or_default(),
+                .map_or_default(|observed| observed.linked.iter().copied().collect()),
             last_errors: self.last_errors(),
         }
     }

@@ -98,7 +98,7 @@ pub struct ControlError {
     /// The cluster's name and its problem, for which the command line has advice.
     pub problem: Option<Box<(String, Problem)>>,
     /// `error.details` in the JSON output.
-    pub details: Value,
+    pub details: Box<Value>,
 }
 
 impl ControlError {
@@ -109,7 +109,7 @@ impl ControlError {
             facts: Vec::new(),
             hints: Vec::new(),
             problem: None,
-            details: Value::Object(serde_json::Map::new()),
+            details: Box::new(Value::Object(serde_json::Map::new())),
         }
     }
 
@@ -161,7 +161,7 @@ impl ControlError {
     /// Replaces the machine-readable details for the JSON output.
     #[must_use]
     pub fn with_details(mut self, details: Value) -> Self {
-        self.details = details;
+        self.details = Box::new(details);
         self
     }
 }

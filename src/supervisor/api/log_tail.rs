@@ -123,6 +123,9 @@ mod tests {
         );
         std::fs::write(&path, "one\ntwo\n").unwrap();
         assert_eq!(last_errors(&path, 0), ["one", "two"]);
-        assert!(last_errors(&place.path().join("none"), 0).is_empty());
+        assert_eq!(
+            last_errors(&place.path().join("none"), 0),
+            [] as [String; 0]
+        );
     }
 }

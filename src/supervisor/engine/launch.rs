@@ -95,8 +95,8 @@ impl NodeTemplates<'_> {
                 .flat_map(|(key, value)| [key, "=", value, "\n"])
                 .collect(),
             "memory" => self.engine.file.memory.clone().unwrap_or_default(),
-            "bin" => source.bin.as_deref().map(path).unwrap_or_default(),
-            "home" => source.home.as_deref().map(path).unwrap_or_default(),
+            "bin" => source.bin.as_deref().map_or_default(path),
+            "home" => source.home.as_deref().map_or_default(path),
             "peers" => self.list(",", |peer| {
                 let address = self.address(peer);
                 let port = spec.ports.ports_of(peer).raft;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chronik_model::NodeId;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::ClusterDir;
 use crate::api::{DiskFault, FileClass};

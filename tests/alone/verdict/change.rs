@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use chronik_scenarios::history::{Event, History, Records, ValueId};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};

@@ -7,7 +7,7 @@ use chronik_scenarios::checker::check_history;
 use chronik_scenarios::history::Event;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::change::{answers, change, one_of_each_shape, replace};
 use super::legal::{Difference, why_legal};

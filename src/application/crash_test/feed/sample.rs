@@ -135,7 +135,7 @@ impl Sample {
 
     /// The fields that get the number although no rule names them.
     pub(super) fn event_id_paths(&self) -> Vec<String> {
-        self.json.as_ref().map(event_id_paths).unwrap_or_default()
+        self.json.as_ref().map_or_default(event_id_paths)
     }
 
     /// The top-level fields whose value is the key.

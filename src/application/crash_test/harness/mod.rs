@@ -110,10 +110,7 @@ impl<'a> Harness<'a> {
             plan,
             environment: testbed.environment,
             launcher: testbed.launcher,
-            feed: testbed
-                .feed_command
-                .map(Feed::of_command)
-                .unwrap_or_default(),
+            feed: testbed.feed_command.map_or_default(Feed::of_command),
             relays: testbed.relays,
             instances: Instances::default(),
             profile: ServiceProfile::default(),

@@ -65,7 +65,7 @@ impl Process for ModelProcess {
 
     async fn wait(&mut self) -> io::Result<ExitStatus> {
         let ended = self.task.get_mut().join_next().await;
-        Ok(ended.map(exit_status).unwrap_or_default())
+        Ok(ended.map_or_default(exit_status))
     }
 }
 

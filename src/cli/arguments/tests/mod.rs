@@ -54,8 +54,7 @@ fn the_long_help_of_every_command_has_all_its_words_and_each_example_on_one_line
         commands.extend(nested.map(|nested| (format!("{path} {}", nested.get_name()), nested)));
         let source = command
             .get_after_long_help()
-            .map(ToString::to_string)
-            .unwrap_or_default();
+            .map_or_default(ToString::to_string);
         let help = error_of(&format!("{path} --help"));
         let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
         assert!(words(&help).ends_with(&words(&source)), "{help}");

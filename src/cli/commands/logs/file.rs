@@ -112,7 +112,7 @@ mod tests {
         let texts = |lines: Vec<Line>| lines.into_iter().map(|line| line.text).collect::<Vec<_>>();
         file.write_all(b"one\ntw").unwrap();
         assert_eq!(texts(log.read_new_lines()), ["one"]);
-        assert!(log.read_new_lines().is_empty());
+        assert_eq!(log.read_new_lines(), []);
         file.write_all(b"o\n").unwrap();
         assert_eq!(texts(log.read_new_lines()), ["two"]);
     }
@@ -129,6 +129,6 @@ mod tests {
         assert_eq!(texts(8), ["third"]);
         assert_eq!(texts(1_000), ["first", "second", "third"]);
         let missing = LogFile::tail(NodeId(1), place.path().join("none"), 8).read_new_lines();
-        assert!(missing.is_empty());
+        assert_eq!(missing, []);
     }
 }

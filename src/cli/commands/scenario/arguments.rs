@@ -406,7 +406,7 @@ mod tests {
                 .hints
         };
         assert_eq!(hints("leader-failure"), ["did you mean leader-failover?"]);
-        assert!(hints("xyz").is_empty());
+        assert_eq!(hints("xyz"), [] as [String; 0]);
     }
 
     #[test]

@@ -328,11 +328,14 @@ mod tests {
     #[test]
     fn the_progress_of_a_fast_start_is_not_printed() {
         let mut progress = progress();
-        assert!(progress.lines(&spawned()).is_empty());
+        assert_eq!(progress.lines(&spawned()), [] as [String; 0]);
         let text = String::from("the ports moved");
         assert_eq!(progress.lines(&ClusterEvent::Notice { text }).len(), 1);
         let status = Box::new(cluster());
-        assert!(progress.lines(&ClusterEvent::Ready { status }).is_empty());
+        assert_eq!(
+            progress.lines(&ClusterEvent::Ready { status }),
+            [] as [String; 0]
+        );
         assert_eq!(progress.lines(&spawned()).len(), 1, "after the start");
     }
 

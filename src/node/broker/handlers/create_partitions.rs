@@ -54,7 +54,7 @@ fn plan(
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.as_str()));
     let plan = |topic: &CreatePartitionsTopic| {
         if repeated.contains(topic.name.as_str()) {
-            let message = format!("the request names topic {:?} more than once", &*topic.name);
+            let message = format!("the request names topic {:?} more than once", *topic.name);
             return Err(ApiError::new(ResponseError::InvalidRequest, message));
         }
         plan_topic(spec, image, topic)

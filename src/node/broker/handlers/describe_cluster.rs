@@ -86,6 +86,6 @@ mod tests {
         let request = DescribeClusterRequest::default().with_endpoint_type(2);
         let answer = respond(&Fixture::new().view(), &request);
         assert_eq!(answer.error_code, 114);
-        assert!(answer.brokers.is_empty());
+        assert_eq!(answer.brokers, []);
     }
 }

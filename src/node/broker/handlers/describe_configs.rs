@@ -236,18 +236,10 @@ impl RequestedParts {
 
     /// The configs that differ between nodes.
     fn own(&self, view: &ClusterView<'_>, node: NodeId) -> Vec<DescribeConfigsResourceResult> {
-        let listener = view
-            .endpoint(node)
-            .map(|endpoint| {
-                let host = endpoint.host;
-                let port = endpoint.port;
-                format!(
-                    "{}://{}:{port}",
-                    view.spec.security.options.main.protocol(),
-                    &*host
-                )
-            })
-            .unwrap_or_default();
+        let listener = view.endpoint(node).map_or_default(|endpoint| {
+            let protocol = view.spec.security.options.main.protocol();
+            format!("{protocol}://{}:{}", &*endpoint.host, endpoint.port)
+        });
         let id = view.broker_id(node).0.to_string();
         [
             (
@@ -421,10 +413,6 @@ mod tests {
             assert_eq!(result.error_code, code, "{kind} {name:?}");
             assert!(result.error_message.is_some());
         }
-        assert!(
-            describe_one(&fixture, resource(BROKER, ""))
-                .configs
-                .is_empty()
-        );
+        assert_eq!(describe_one(&fixture, resource(BROKER, "")).configs, []);
     }
 }

@@ -120,6 +120,6 @@ mod tests {
         assert_eq!(moving[0].replicas, ids(&[3, 2, 1]));
         assert_eq!(moving[0].adding_replicas, ids(&[3]));
         assert_eq!(moving[0].removing_replicas, ids(&[1]));
-        assert!(respond(&view, &request(&[0])).topics.is_empty());
+        assert_eq!(respond(&view, &request(&[0])).topics, []);
     }
 }

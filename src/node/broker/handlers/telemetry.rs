@@ -55,7 +55,7 @@ mod tests {
         assert!(!id.is_nil());
         let again = subscriptions(&request.with_client_instance_id(id));
         assert_eq!(again.client_instance_id, id);
-        assert!(again.requested_metrics.is_empty());
+        assert_eq!(again.requested_metrics.len(), 0);
     }
 
     #[test]

@@ -90,7 +90,7 @@ fn plain_commit(version: i16, request: &TxnOffsetCommitRequest) -> OffsetCommitR
         return commit.with_generation_id_or_member_epoch(-1);
     }
     commit
-        .with_generation_id_or_member_epoch(request.generation_id)
+        .with_generation_id_or_member_epoch(request.generation_id_or_member_epoch)
         .with_member_id(request.member_id.clone())
         .with_group_instance_id(request.group_instance_id.clone())
 }

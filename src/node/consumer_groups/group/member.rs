@@ -94,8 +94,7 @@ impl Member {
         self.protocols
             .iter()
             .find(|offered| offered.name == protocol)
-            .map(|offered| offered.metadata.clone())
-            .unwrap_or_default()
+            .map_or_default(|offered| offered.metadata.clone())
     }
 
     /// Whether the member offers the assignment strategy `protocol`.

@@ -171,8 +171,7 @@ impl ConsumerGroup {
             assignment: self
                 .members
                 .get(id)
-                .map(|member| member.assignment.clone())
-                .unwrap_or_default(),
+                .map_or_default(|member| member.assignment.clone()),
         }
     }
 }

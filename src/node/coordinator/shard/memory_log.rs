@@ -1,5 +1,6 @@
 //! A log in memory with real record batches, and with errors that tests can switch on.
 
+use std::future::ready;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -168,11 +169,11 @@ impl StateLog for MemoryLog {
         self.epoch.subscribe()
     }
 
-    async fn confirm_leadership(&self) -> Result<(), ResponseError> {
+    fn confirm_leadership(&self) -> impl Future<Output = Result<(), ResponseError>> {
         if self.replaced.load(Ordering::Relaxed) {
-            return Err(ResponseError::NotCoordinator);
+            return ready(Err(ResponseError::NotCoordinator));
         }
-        Ok(())
+        ready(Ok(()))
     }
 
     fn offsets(&self) -> Offsets {
@@ -183,15 +184,15 @@ impl StateLog for MemoryLog {
         self.offsets.subscribe()
     }
 
-    async fn read(&self, from: i64, _: usize) -> Result<Bytes, ResponseError> {
+    fn read(&self, from: i64, _: usize) -> impl Future<Output = Result<Bytes, ResponseError>> {
         if self.unreadable.load(Ordering::Relaxed) {
-            return Err(ResponseError::KafkaStorageError);
+            return ready(Err(ResponseError::KafkaStorageError));
         }
         self.reads.fetch_add(1, Ordering::Relaxed);
         // Return one batch at a time, so that loading takes several reads.
         let batches = self.batches.lock().unwrap();
         let holds = |batch: &&Bytes| end(batch) > from;
-        Ok(batches.iter().find(holds).cloned().unwrap_or_default())
+        ready(Ok(batches.iter().find(holds).cloned().unwrap_or_default()))
     }
 
     fn transaction_guard(&self, producer_id: i64) -> TransactionGuard {

@@ -88,7 +88,7 @@ fn the_detector_marks_a_peer_down_if_no_ping_arrives_within_the_timeout() {
     let mut bench = Bench::new();
     bench.run(249);
     assert!(bench.state().alive);
-    assert!(bench.ping_senders().is_empty());
+    assert_eq!(bench.ping_senders(), [] as [u64; 0]);
     assert!(bench.run(1));
     assert!(!bench.state().alive);
 }
@@ -186,7 +186,7 @@ fn the_failure_detector_marks_a_connected_peer_down_when_pings_stop() {
     assert!(bench.run(1), "the timeout is published in time");
     let state = bench.state();
     assert!(!state.alive && state.linked && state.receives_from.is_empty());
-    assert!(bench.ping_senders().is_empty());
+    assert_eq!(bench.ping_senders(), [] as [u64; 0]);
     let effects = bench.ping(&[2]);
     assert!(effects.publish && effects.ping, "it is back");
     assert!(bench.state().alive);

@@ -8,10 +8,10 @@ use super::*;
 /// Starts node 2 with a spec that `change` made wrong. Returns why it cannot connect to node 1.
 async fn refusal(change: impl FnOnce(&mut NodeSpec)) -> String {
     let plan = Plan::new(2);
-    let _first = plan.start(1, 10).await;
+    let _first = plan.start(1, 10);
     let mut spec = plan.spec(2);
     change(&mut spec);
-    let second = Node::start(&spec, 20).await;
+    let second = Node::start(&spec, 20);
     let to = *second.links.peers().borrow().peers.keys().next().unwrap();
     let table = second
         .until("a reason for the rejection", |table| {

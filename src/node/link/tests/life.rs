@@ -46,7 +46,7 @@ async fn a_node_marks_a_restarted_peer_as_alive_and_exchanges_requests_with_it_a
         .until("node-2 is down", |table| !table.peers[&NodeId(2)].alive)
         .await;
     assert_eq!(dead.peers[&NodeId(2)].boot, Some(BootId(20)));
-    let again = plan.start(2, 21).await;
+    let again = plan.start(2, 21);
     let table = nodes[0]
         .until("node-2 is back", |table| {
             let peer = &table.peers[&NodeId(2)];
@@ -69,7 +69,7 @@ async fn a_node_marks_a_restarted_peer_as_alive_and_exchanges_requests_with_it_a
 #[tokio::test]
 async fn a_node_reports_why_it_cannot_connect_to_a_peer() {
     let plan = Plan::new(2);
-    let node = plan.start(1, 1).await;
+    let node = plan.start(1, 1);
     assert_eq!(node.links.peers_and_silence()[0].2, None);
     let table = node
         .until("node-2 is down", |table| !table.peers[&NodeId(2)].alive)
@@ -111,7 +111,7 @@ async fn starting_the_peer_listener_fails_if_the_raft_port_is_in_use() {
     let mut spec = plan.spec(1);
     spec.ports.raft = held.local_addr().unwrap().port();
     let handler = Arc::new(RecordingHandler::default());
-    let started = Links::start(&spec, BootId(1), handler).await;
+    let started = Links::start(&spec, BootId(1), handler);
     let error = started.err().unwrap();
     assert_eq!(error.kind(), std::io::ErrorKind::AddrInUse);
     let address = held.local_addr().unwrap();

@@ -100,15 +100,13 @@ impl Plan {
         self.ports[&NodeId(node)].address()
     }
 
-    async fn start(&self, node: u64, boot: u64) -> Node {
-        Node::start(&self.spec(node), boot).await
+    fn start(&self, node: u64, boot: u64) -> Node {
+        Node::start(&self.spec(node), boot)
     }
 
     async fn start_all(&self) -> Vec<Node> {
-        let mut nodes = Vec::new();
-        for id in self.ports.keys() {
-            nodes.push(self.start(id.0, id.0 * 10).await);
-        }
+        let start = |id: &NodeId| self.start(id.0, id.0 * 10);
+        let nodes: Vec<_> = self.ports.keys().map(start).collect();
         for node in &nodes {
             node.until("all nodes are linked", |table| {
                 let others = self.ports.len() - 1;
@@ -130,10 +128,10 @@ struct Node {
 }
 
 impl Node {
-    async fn start(spec: &NodeSpec, boot: u64) -> Self {
+    fn start(spec: &NodeSpec, boot: u64) -> Self {
         let handler = Arc::new(RecordingHandler::default());
         let reader: Arc<dyn PeerHandler> = Arc::<RecordingHandler>::clone(&handler);
-        let links = Links::start(spec, BootId(boot), reader).await.unwrap();
+        let links = Links::start(spec, BootId(boot), reader).unwrap();
         Self { links, handler }
     }
 
@@ -163,8 +161,8 @@ impl Node {
 }
 
 /// The links of node 1 in a cluster of three nodes whose other nodes are down.
-pub(crate) async fn links_without_peers() -> Links {
-    Plan::new(3).start(1, 1).await.links
+pub(crate) fn links_without_peers() -> Links {
+    Plan::new(3).start(1, 1).links
 }
 
 fn group(partition: u32) -> GroupId {

@@ -24,7 +24,7 @@ impl BlockableNode {
                 .enable_all()
                 .build();
             runtime.unwrap().block_on(async {
-                let _node = Node::start(&spec, boot).await;
+                let _node = Node::start(&spec, boot);
                 while let Some(blocker) = received.recv().await {
                     // Returns an error when the test drops the sender.
                     let _ = blocker.recv();
@@ -45,7 +45,7 @@ impl BlockableNode {
 #[tokio::test]
 async fn a_peer_with_a_blocked_async_runtime_is_marked_down_only_after_a_timeout() {
     let plan = Plan::new(2);
-    let first = plan.start(1, 10).await;
+    let first = plan.start(1, 10);
     let second = BlockableNode::start(plan.spec(2), 20);
     let id = NodeId(2);
     let linked = |table: &PeerTable| table.reaches(NodeId(1), id) && table.peers[&id].linked;
@@ -64,7 +64,7 @@ async fn a_peer_with_a_blocked_async_runtime_is_marked_down_only_after_a_timeout
 /// Whether node 1 closes a ping connection that carries these messages.
 async fn closes(identity: impl FnOnce(&Plan) -> LocalIdentity, ping: &'static [u8]) -> bool {
     let plan = Plan::new(2);
-    let _node = plan.start(1, 10).await;
+    let _node = plan.start(1, 10);
     let stream = TcpStream::connect(plan.address(1)).await.unwrap();
     let mut messages = Framed::new(stream, LengthDelimitedCodec::new());
     let hello = identity(&plan).encode_hello(NodeId(1), Channel::Control, 0);

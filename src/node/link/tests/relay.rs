@@ -78,7 +78,7 @@ async fn pair() -> (Plan, [Relay; 2], Vec<Node>) {
     for (relay, id) in relays.iter().zip(1..) {
         let mut spec = plan.spec(id);
         spec.peers[0].dial = relay.address;
-        nodes.push(Node::start(&spec, id * 10).await);
+        nodes.push(Node::start(&spec, id * 10));
     }
     for (node, other) in nodes.iter().zip([NodeId(2), NodeId(1)]) {
         node.until("linked through relays", |table| {
@@ -151,7 +151,7 @@ async fn a_peer_is_marked_down_if_the_handshake_times_out() {
     let plan = Plan::new(2);
     let mut spec = plan.spec(1);
     spec.peers[0].dial = mute.local_addr().unwrap();
-    let node = Node::start(&spec, 1).await;
+    let node = Node::start(&spec, 1);
     let two = NodeId(2);
     let table = node
         .until("node-2 is down, with a reason", |table| {

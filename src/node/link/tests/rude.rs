@@ -29,7 +29,7 @@ type Sender = tower::util::BoxCloneService<
 impl RawPeer {
     async fn new() -> Self {
         let plan = Plan::new(2);
-        let node = plan.start(1, 10).await;
+        let node = plan.start(1, 10);
         let stream = TcpStream::connect(plan.address(1)).await.unwrap();
         let tasks = TaskSpawner::new();
         let (sender, connection) = tuning::client_builder(tasks.clone())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use chronik_model::{GroupId, SyncMode, TopicId};
 use chronik_protocol::records::{self, BatchBuilder, BatchHeader, Marker, TransactionResult};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::partition::PartitionApplier;

@@ -1,6 +1,7 @@
 //! Implements openraft's log storage with a group's log.
 
 use std::fmt::Debug;
+use std::future::ready;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
@@ -89,7 +90,10 @@ impl RaftLogStore {
 }
 
 impl RaftLogReader<TypeConfig> for RaftLogStore {
-    async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + Send
+    fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Future<Output = impl Stream<Item = io::Result<Entry>> + Send>
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -99,7 +103,7 @@ impl RaftLogReader<TypeConfig> for RaftLogStore {
             let (entries, next) = store.step(start, end).await?;
             Some((stream::iter(entries), (store, next)))
         });
-        Box::pin(steps.flatten())
+        ready(Box::pin(steps.flatten()))
     }
 
     async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
@@ -114,24 +118,24 @@ impl RaftLogReader<TypeConfig> for RaftLogStore {
         self.read(start, end, READ_BYTES).await
     }
 
-    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log.state().vote.map(types::to_raft_vote))
+    fn read_vote(&mut self) -> impl Future<Output = io::Result<Option<Vote>>> {
+        ready(Ok(self.log.state().vote.map(types::to_raft_vote)))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for RaftLogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+    fn get_log_state(&mut self) -> impl Future<Output = io::Result<LogState<TypeConfig>>> {
         let state = self.log.state();
-        Ok(LogState {
+        ready(Ok(LogState {
             last_purged_log_id: state.purged.map(types::log_id),
             last_log_id: state.last.map(types::log_id),
-        })
+        }))
     }
 
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
+    fn get_log_reader(&mut self) -> impl Future<Output = Self> {
+        ready(self.clone())
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
@@ -140,13 +144,15 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
 
     /// Saves the commit position without a sync, so it may be too low after a restart. The node
     /// then applies the entries up to there, and gets the newer commit index from the leader.
-    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.log
-            .save_committed(committed.as_ref().map(types::position))
+    fn save_committed(&mut self, committed: Option<LogId>) -> impl Future<Output = io::Result<()>> {
+        ready(
+            self.log
+                .save_committed(committed.as_ref().map(types::position)),
+        )
     }
 
-    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.log.state().committed.map(types::log_id))
+    fn read_committed(&mut self) -> impl Future<Output = io::Result<Option<LogId>>> {
+        ready(Ok(self.log.state().committed.map(types::log_id)))
     }
 
     async fn append<I>(&mut self, entries: I, flushed: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -181,12 +187,14 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
         tokio::task::spawn_blocking(move || log.truncate_after(last)).await?
     }
 
-    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+    fn purge(&mut self, upto: LogId) -> impl Future<Output = io::Result<()>> {
         let upto: LogPosition = types::position(&upto);
-        if self.log.state().purged.is_some_and(|purged| purged >= upto) {
-            return Ok(());
-        }
-        self.log.purge(upto)
+        let is_purged = self.log.state().purged.is_some_and(|purged| purged >= upto);
+        ready(if is_purged {
+            Ok(())
+        } else {
+            self.log.purge(upto)
+        })
     }
 }
 

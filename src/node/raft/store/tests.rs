@@ -30,10 +30,11 @@ type Checks = Suite<TypeConfig, RaftLogStore, GroupStateMachine, Replicas, TempD
 struct Replicas;
 
 impl StoreBuilder<TypeConfig, RaftLogStore, GroupStateMachine, TempDir> for Replicas {
-    async fn build(
+    fn build(
         &self,
-    ) -> Result<(TempDir, RaftLogStore, GroupStateMachine), StorageError<TypeConfig>> {
-        Ok(replica(4096, NextSnapshotPosition::default()))
+    ) -> impl Future<Output = Result<(TempDir, RaftLogStore, GroupStateMachine), StorageError<TypeConfig>>>
+    {
+        ready(Ok(replica(4096, NextSnapshotPosition::default())))
     }
 }
 

@@ -282,7 +282,7 @@ mod tests {
         let mut view = LogView::default();
         view.add_compacted_segment(segment(1, 0, 10));
         view.add_compacted_segment(segment(2, 10, 20));
-        assert!(view.trim_compacted(9, 5).is_empty());
+        assert_eq!(view.trim_compacted(9, 5), []);
         assert_eq!(numbers(&view.trim_compacted(30, 0)), [1]);
         assert_eq!((view.first_offset(), view.tombstones_upto), (10, 5));
         view.log_start = 20;

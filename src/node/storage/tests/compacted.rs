@@ -2,7 +2,7 @@
 
 use chronik_protocol::records::{BatchHeader, Batches};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::storage::disk::{FaultPlan, simulate_power_loss};

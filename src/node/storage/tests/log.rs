@@ -373,7 +373,7 @@ fn entries_written_across_several_wal_files_are_intact_after_a_restart() {
     drop((logs, storage));
     let storage = open(dir.path());
     let after: Vec<_> = (0..3).map(|n| all(&records(&storage, n))).collect();
-    assert!(before == after);
+    assert_eq!(before, after);
     storage.close().unwrap();
     let files = written_wal_files(dir.path());
     assert!(files <= 5, "{files} files are left of the write-ahead log");

@@ -24,7 +24,7 @@ fn a_transaction_goes_from_empty_through_ongoing_and_prepare_commit_to_complete_
     let marker = markers[0].marker;
     assert_eq!((marker.producer_epoch, marker.result), (1, Commit));
     assert_eq!(bench.state(), Some(TransactionState::CompleteCommit));
-    assert!(bench.finish().is_empty());
+    assert_eq!(bench.finish(), []);
     assert_eq!(bench.add(next, 0), Ok(next));
 }
 
@@ -316,7 +316,7 @@ fn a_transaction_state_change_takes_effect_only_after_it_is_stored() {
         "a marker before its state is stored"
     );
     bench.end_writes(Err(ResponseError::CoordinatorNotAvailable));
-    assert!(bench.table.take_pending_markers().is_empty());
+    assert_eq!(bench.table.take_pending_markers(), []);
     assert_eq!(bench.state(), Some(TransactionState::Ongoing));
 }
 
@@ -332,7 +332,7 @@ fn the_coordinator_retries_a_failed_write_of_a_transaction_commit() {
         assert_eq!(unknown, Err(ResponseError::CoordinatorNotAvailable));
         let busy = Err(ResponseError::ConcurrentTransactions);
         assert_eq!(bench.end(producer, Abort), busy);
-        assert!(bench.table.take_pending_markers().is_empty());
+        assert_eq!(bench.table.take_pending_markers(), []);
         // The transaction's timeout passes together with the pause.
         bench.advance(TIME_TO_ABORT);
         assert_eq!(bench.effects.writes.len(), 1);
@@ -426,7 +426,7 @@ fn a_new_coordinator_writes_the_markers_of_an_interrupted_transaction_commit() {
     assert_eq!(markers[0].partitions, [("a".to_owned(), 3)].into());
     assert_eq!(bench.state(), Some(TransactionState::CompleteCommit));
     bench.reload();
-    assert!(bench.finish().is_empty());
+    assert_eq!(bench.finish(), []);
 }
 
 #[test]

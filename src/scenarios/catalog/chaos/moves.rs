@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_model::NodeId;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
@@ -48,7 +48,7 @@ pub(super) fn plan_random_moves(
 ) -> Vec<Vec<TimedMove>> {
     let partitions: Vec<_> = assignments[..1]
         .iter()
-        .chain(assignments[1..].choose_multiple(rng, PARTITIONS - 1))
+        .chain(assignments[1..].sample(rng, PARTITIONS - 1))
         .filter_map(|topic| topic.choose(rng))
         .collect();
     let requests = |assignments| {
@@ -78,7 +78,7 @@ fn away_and_back(original: &Placement, node: NodeId) -> Vec<TimedMove> {
 
 fn draw_one(rng: &mut StdRng, nodes: &[NodeId], original: &Placement, number: usize) -> TimedMove {
     let count = rng.random_range(1..=MAX_REPLICAS);
-    let elsewhere: Vec<NodeId> = nodes.choose_multiple(rng, count).copied().collect();
+    let elsewhere: Vec<NodeId> = nodes.sample(rng, count).copied().collect();
     let (request, target) = match rng.random_range(0..3) {
         0 if number % 2 == 1 => (MoveRequest::Cancel, original.clone()),
         1 if number % 2 == 1 => (MoveRequest::Start, original.clone()),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_supervisor::{DiskFault, Fault, FileClass, LinkFault, ProcessFault};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 

@@ -34,8 +34,7 @@ impl SchemaWriter {
             .load_spec()
             .ok()
             .flatten()
-            .map(|spec| spec.security)
-            .unwrap_or_default();
+            .map_or_default(|spec| spec.security);
         let mut writer = Self {
             registry: RegistryClient::of(&ports, &security).expect("the scenario needs a registry"),
             brokers: BrokerAddresses::direct(

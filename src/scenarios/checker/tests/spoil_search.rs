@@ -1,6 +1,6 @@
 //! Mutations of search results.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use crate::history::{History, Records, SearchRead, ValueId};

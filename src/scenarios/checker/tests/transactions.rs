@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use chronik_model::NodeId;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::history_builder::{NODES, header};
 use crate::Invariant;

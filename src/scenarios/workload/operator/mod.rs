@@ -23,7 +23,7 @@ use kafka_protocol::messages::{InitProducerIdResponse, TransactionalId};
 use kafka_protocol::protocol::StrBytes;
 use rand::rngs::StdRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::outcome::partition_result;
 use super::{ANSWER_TIMEOUT, RunContext};

@@ -200,7 +200,7 @@ fn accesses(client: usize, request: &RequestKind) -> Vec<Access> {
         .map(|topic| Access {
             client,
             request: std::mem::discriminant(request),
-            group_or_transactional_id: id.map(ToString::to_string).unwrap_or_default(),
+            group_or_transactional_id: id.map_or_default(ToString::to_string),
             topic: topic.to_string(),
         })
         .collect()

@@ -145,7 +145,10 @@ mod tests {
             ["a -> x", "a -> y.id"]
         );
         assert_eq!(rules(&one, &[("x", "1"), ("a-dlt", "2")]), ["a -> x|a-dlt"]);
-        assert!(rules(&one, &[("a-dlt", "12"), ("postgres:outbox.id", "12")]).is_empty());
+        assert_eq!(
+            rules(&one, &[("a-dlt", "12"), ("postgres:outbox.id", "12")]),
+            [] as [String; 0]
+        );
         let three = [("a", "1"), ("b", "2"), ("c", "3")];
         assert_eq!(
             rules(&three, &[("x", "13"), ("y", "2")]),

@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(texts(&pane), ["ERROR down"]);
         assert!(!pane.add(vec![line(1, "INFO more")]), "nothing new to see");
         pane.next_node(&[NodeId(1), NodeId(2)]);
-        assert!(texts(&pane).is_empty());
+        assert_eq!(texts(&pane), [] as [&str; 0]);
         assert_eq!(pane.cli_arguments(), "logs 1 -f --grep '(?i)err'");
         pane.next_node(&[NodeId(1), NodeId(2)]);
         pane.set_filter("");

@@ -197,8 +197,7 @@ impl Model {
     /// The ids of the cluster's nodes; empty without a connection to the cluster.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.status()
-            .map(|status| &status.nodes[..])
-            .unwrap_or_default()
+            .map_or_default(|status| &status.nodes[..])
             .iter()
             .map(|node| node.id)
             .collect()

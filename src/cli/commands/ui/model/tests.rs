@@ -65,7 +65,7 @@ fn the_dashboard_removes_the_partition_rows_reported_by_a_node_when_it_exits() {
     status.nodes[0].state = NodeState::Exited;
     status.nodes[0].pid = None;
     model.apply(Message::Status(Box::new(status)));
-    assert!(model.rows.is_empty());
+    assert_eq!(model.rows, []);
 }
 
 #[test]

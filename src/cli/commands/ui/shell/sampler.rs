@@ -47,11 +47,7 @@ pub(super) async fn run(mut status: StatusReceiver, outbox: Sender<Message>) {
             ticks.reset();
         }
         let due = ticks.tick().await;
-        let nodes = status
-            .borrow()
-            .as_deref()
-            .map(PolledNode::all)
-            .unwrap_or_default();
+        let nodes = status.borrow().as_deref().map_or_default(PolledNode::all);
         if let Some(sample) = sampler.sample(&nodes, due).await {
             drop(outbox.send(Message::Sample(sample)).await);
         }

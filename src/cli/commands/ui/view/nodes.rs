@@ -188,8 +188,7 @@ fn table(model: &Model, theme: Theme, frame: &mut Frame<'_>, area: Rect) {
     });
     let rows = model
         .status()
-        .map(|status| &status.nodes[..])
-        .unwrap_or_default()
+        .map_or_default(|status| &status.nodes[..])
         .iter()
         .map(|node| {
             let cells = chosen.iter().map(|column| {

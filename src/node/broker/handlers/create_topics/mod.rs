@@ -77,7 +77,7 @@ fn plan(
             if !repeated.contains(topic.name.as_str()) {
                 return planner.plan(topic);
             }
-            let message = format!("the request names topic {:?} more than once", &*topic.name);
+            let message = format!("the request names topic {:?} more than once", *topic.name);
             Err(ApiError::new(ResponseError::InvalidRequest, message))
         })
         .collect()

@@ -54,7 +54,7 @@ impl FetchPartitionData {
         log_start: impl FnOnce() -> i64,
     ) -> PartitionResult {
         let end = last_end(&self.records);
-        let aborted = end.map(aborted_below).unwrap_or_default();
+        let aborted = end.map_or_default(aborted_below);
         if let Some(length) = length_to_lost_marker(&self.records, &aborted) {
             self.records.truncate(length);
         }

@@ -172,7 +172,7 @@ fn the_response_has_the_offsets_or_the_error_of_each_partition() {
     assert_eq!(response.node_endpoints.len(), 1);
     assert_eq!(response.session_id, 0);
     let older = respond::respond(15, &asks(3), answers(), |_, _| hint());
-    assert!(older.node_endpoints.is_empty());
+    assert_eq!(older.node_endpoints, []);
 }
 
 #[test]

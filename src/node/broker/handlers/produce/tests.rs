@@ -102,9 +102,9 @@ fn a_non_leader_responds_with_the_current_leader_and_its_endpoint() {
     assert_eq!(answer.node_endpoints.len(), 1);
     assert_eq!(answer.node_endpoints[0].port, 9192);
     let old = respond(9, &outcomes(), |_, _| hint(&fixture));
-    assert!(old.node_endpoints.is_empty());
+    assert_eq!(old.node_endpoints, []);
     let unknown = respond(10, &outcomes(), |_, _| None);
-    assert!(unknown.node_endpoints.is_empty());
+    assert_eq!(unknown.node_endpoints, []);
 }
 
 #[test]

@@ -31,7 +31,7 @@ fn request(offset: i64) -> TxnOffsetCommitRequest {
         .with_group_id(group("g"))
         .with_producer_id(ProducerId(PRODUCER))
         .with_producer_epoch(0)
-        .with_generation_id(-1)
+        .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![topic])
 }
 
@@ -143,11 +143,13 @@ async fn txn_offset_commit_rejects_a_wrong_producer_epoch_or_group_generation() 
     let stage = Stage::leading();
     let unverified = Err(ResponseError::InvalidProducerEpoch);
     assert_eq!(commit(&stage, (3, request(5)), unverified).await, 47);
-    let unknown = request(5).with_generation_id(3).with_member_id(text("m"));
+    let unknown = request(5)
+        .with_generation_id_or_member_epoch(3)
+        .with_member_id(text("m"));
     assert_eq!(commit(&stage, (3, unknown.clone()), Ok(())).await, 22);
     stage.settle_member().await;
     assert_eq!(commit(&stage, (3, unknown.clone()), Ok(())).await, 22);
-    let member = unknown.with_generation_id(1);
+    let member = unknown.with_generation_id_or_member_epoch(1);
     assert_eq!(commit(&stage, (3, member), Ok(())).await, 0);
     assert_eq!(commit(&stage, (2, request(6)), Ok(())).await, 0);
 }

@@ -104,5 +104,5 @@ fn committed_offsets_do_not_expire_before_the_offset_retention_period_ends() {
     bench
         .coordinator
         .expire_offsets(RETENTION, &mut bench.effects);
-    assert!(bench.effects.writes.is_empty());
+    assert_eq!(bench.effects.writes, []);
 }

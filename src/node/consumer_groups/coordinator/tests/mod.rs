@@ -397,7 +397,7 @@ fn an_empty_offset_commit_request_succeeds_and_writes_nothing_to_the_log() {
         .coordinator
         .commit("g", NOBODY, commit, &mut bench.effects);
     assert_eq!(bench.written(request), Some(Ok(())));
-    assert!(bench.effects.writes.is_empty());
+    assert_eq!(bench.effects.writes, []);
     assert_eq!(bench.coordinator.groups().count(), 1, "as in Kafka");
 }
 

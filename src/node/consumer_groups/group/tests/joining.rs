@@ -63,7 +63,7 @@ fn a_second_member_joining_a_stable_group_triggers_a_rebalance() {
     assert_eq!((a.generation, b.generation), (2, 2));
     assert_eq!((a.leader.as_str(), b.leader.as_str()), ("a", "a"));
     assert_eq!(a.members.len(), 2);
-    assert!(b.members.is_empty());
+    assert_eq!(b.members, []);
 }
 
 #[test]
@@ -73,7 +73,7 @@ fn many_members_that_join_at_once_end_up_in_one_generation() {
     bench.settle(ids.iter().map(|id| newcomer(id)).collect());
     assert_eq!(bench.group.generation, 2);
     assert_eq!(bench.group.members().count(), 20);
-    assert!(bench.effects.responses.is_empty());
+    assert_eq!(bench.effects.responses, []);
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_non_leader_member_triggers_no_rebalance_by_rejoining_with_unchanged_metadat
     let again = bench.join_now(member("b")).unwrap();
     assert_eq!(again.generation, 2);
     assert_eq!(again.leader, "a");
-    assert!(again.members.is_empty());
+    assert_eq!(again.members, []);
     assert_eq!(bench.group.state_name(), "Stable");
 }
 

@@ -25,7 +25,7 @@ fn a_group_is_stored_as_empty_after_its_last_member_leaves() {
     assert_eq!(stored.generation, 3);
     assert_eq!(stored.protocol_type, "consumer");
     assert_eq!((stored.protocol, stored.leader), (None, None));
-    assert!(stored.members.is_empty());
+    assert_eq!(stored.members, []);
     assert_eq!(bench.group.deadline(), None);
 }
 

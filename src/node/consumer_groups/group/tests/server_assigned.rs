@@ -229,12 +229,12 @@ fn a_member_gets_no_assignment_until_a_write_of_it_succeeds() {
     let mut bench = Bench::new();
     for result in [Err(ResponseError::NotCoordinator), Ok(())] {
         let request = bench.send(beat("a", 0, &[]), &image(2));
-        assert!(bench.effects.responses.is_empty());
+        assert_eq!(bench.effects.responses, []);
         bench.store(result);
         assert_eq!(bench.receive(request).map(drop), result);
     }
     bench.send(beat("a", 1, &[0, 1]), &image(2));
-    assert!(bench.effects.writes.is_empty());
+    assert_eq!(bench.effects.writes, []);
 }
 
 #[test]

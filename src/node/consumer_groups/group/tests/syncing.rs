@@ -97,7 +97,7 @@ fn sync_group_fails_if_the_member_assignments_exceed_the_group_metadata_size_lim
     bench.group.sync(sync, &mut bench.effects);
     let answer = bench.synced(request);
     assert_eq!(answer, Some(Err(ResponseError::UnknownServerError)));
-    assert!(bench.effects.writes.is_empty());
+    assert_eq!(bench.effects.writes, []);
     let mut reported = std::iter::from_fn(|| reports.next().now_or_never());
     assert!(reported.any(|limit| limit == Limit::GroupWriteBytes(limits::RECORD)));
 }

@@ -78,7 +78,7 @@ fn the_producer_table_lists_the_aborted_transactions_in_an_offset_range() {
             .collect::<Vec<_>>()
     };
     assert_eq!(firsts(&table, 0, 100), [10, 11]);
-    assert!(firsts(&table, 0, 10).is_empty());
+    assert_eq!(firsts(&table, 0, 10), [] as [i64; 0]);
     assert_eq!(firsts(&table, 0, 11), [10]);
     assert_eq!(firsts(&table, 13, 14), [10, 11]);
     assert_eq!(firsts(&table, 14, 15), [11]);

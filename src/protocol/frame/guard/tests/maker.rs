@@ -4,7 +4,7 @@
 
 use kafka_protocol::messages::ApiKey;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::super::is_flexible;
 use super::super::schema::{Field, WireType, schema_of};

@@ -6,7 +6,7 @@ use chronik_model::NodeId;
 pub(super) use final_state::{
     commit_back, commit_gone, commit_passes, diverge, diverge_byte, metadata_differs, topic_gone,
 };
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::history_builder::NODES;

@@ -112,7 +112,7 @@ impl<'a> QueuedRequest<'a> {
 /// error, resets the client's connection.
 pub(super) async fn relay(mut client: TcpStream, route: ClientRoute) {
     let recorder = route.recorder.clone();
-    let ended = exchange(&mut client, route).await;
+    let ended = Box::pin(exchange(&mut client, route)).await;
     if !matches!(ended, Ok(None)) {
         // Resets the connection. This fails only if it has ended already.
         drop(client.set_zero_linger());

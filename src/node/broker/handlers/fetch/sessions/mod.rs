@@ -122,8 +122,7 @@ impl FetchSessions {
     pub(crate) fn close_token(&self, id: i32) -> CancellationToken {
         self.sessions
             .get(&id)
-            .map(|session| session.closing.clone())
-            .unwrap_or_default()
+            .map_or_default(|session| session.closing.clone())
     }
 
     fn find(&mut self, wanted: SessionEpoch) -> Result<&mut FetchSession, ResponseError> {

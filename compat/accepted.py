@@ -40,7 +40,7 @@ PROXY = "the test's proxy is bypassed, because nodes name their own ports"
 ACCEPTED = {
     "kcat": under_kills("kcat exits when all of its connections are down at the same moment", "brokers are down"),
     "kafka-python 2.0.2": under_kills("the client has no idempotent producer: it repeats records", "is there twice"),
-    "kafka-python 3.0.0": [
+    "kafka-python 3.0.13": [
         *under_kills(
             "after a leader change the client checks its position before every fetch", r"records were read \d+ s after"
         ),

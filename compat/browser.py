@@ -10,7 +10,7 @@ QUICK = "^page$"
 
 def check(binary, program, *options):
     need("chromium", "chromium")
-    command = npm("playwright-core@{}")(INSTALLED / "playwright", "1.55.0")
+    command = npm("playwright-core@{}")(INSTALLED / "playwright", "1.66.1")
     with Cluster(binary, options=options) as cluster:
         variables = {**cluster.environment(), "CHRONIK_CLUSTER": cluster.name}
         run(*command(f"browser/{program}"), env=variables, cwd=cluster.folder.name, timeout=600)

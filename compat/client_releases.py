@@ -56,19 +56,21 @@ STREAMS = Library("Kafka Streams", maven("kafka-streams"), "BillingStreams.java"
 CONFLUENT = Library("confluent-kafka", pypi("confluent-kafka=={}"), "billing_confluent.py")
 # BATCH_NOT_REBUILT is a race. With billing_confluent.py, which waits for the acks of each poll, `burst` has met it in
 # only 2 of 6 runs.
-PIPELINED_CONFLUENT = CONFLUENT._replace(service="billing_confluent_pipelined.py")
+PIPELINED_CONFLUENT = CONFLUENT._replace(
+    service="billing_confluent_pipelined.py", install=pypi("confluent-kafka=={}", python="3.11")
+)
 OLD_CONFLUENT = CONFLUENT._replace(install=pypi("confluent-kafka=={}", python="3.9"))
 OLDEST_CONFLUENT = OLD_CONFLUENT._replace(arguments=("from-zero",))
 FRANZ = Library("franz-go", go("github.com/twmb/franz-go@v{}"), "billing_franz.go")
 SARAMA = Library("sarama", go("github.com/IBM/sarama@v{}"), "billing_sarama.go")
 TRANSACTIONAL_SARAMA = SARAMA._replace(service="billing_sarama_transactions.go")
 AIOKAFKA = Library("aiokafka", pypi("aiokafka=={}"), "billing_aiokafka.py", AT_LEAST_ONCE)
-OLD_AIOKAFKA = AIOKAFKA._replace(install=pypi("aiokafka=={}", "kafka-python==2.0.2", python="3.9"))
+OLD_AIOKAFKA = AIOKAFKA._replace(install=pypi("aiokafka=={}", python="3.11"))
+OLDEST_AIOKAFKA = AIOKAFKA._replace(install=pypi("aiokafka=={}", "kafka-python==2.0.2", python="3.9"))
 KAFKA_PYTHON = Library("kafka-python", pypi("kafka-python=={}"), "billing_kafka_python.py")
+OLD_KAFKA_PYTHON = KAFKA_PYTHON._replace(install=pypi("kafka-python=={}", python="3.11"))
 KAFKAJS = Library("kafkajs", npm("kafkajs@{}"), "billing_kafkajs.js", AT_LEAST_ONCE)
-PLATFORMATIC = Library(
-    "@platformatic/kafka", npm("@platformatic/kafka@{}", nodejs="24"), "billing_platformatic.js", AT_LEAST_ONCE
-)
+PLATFORMATIC = Library("@platformatic/kafka", npm("@platformatic/kafka@{}"), "billing_platformatic.js", AT_LEAST_ONCE)
 
 LIBRDKAFKA = "https://github.com/confluentinc/librdkafka"
 OUR_REPORTS = "../compat/defects"
@@ -141,20 +143,20 @@ CURRENT = [
     Release(JAVA, "4.4.0", True),
     Release(STREAMS, "4.4.0", False),
     Release(STREAMS, "4.4.0", True),
-    Release(CONFLUENT, "2.16.0", False, (OFFSET_FETCH_STALL,)),
-    Release(CONFLUENT, "2.16.0", True, (OFFSET_FETCH_STALL,), (SEND_OFFSETS_HANG, UNSTABLE_RESET)),
-    Release(FRANZ, "1.22.4", False),
-    Release(FRANZ, "1.22.4", True),
-    Release(SARAMA, "1.62.0", False),
-    Release(TRANSACTIONAL_SARAMA, "1.62.0", True),
+    Release(CONFLUENT, "2.16.2", False, (OFFSET_FETCH_STALL,)),
+    Release(CONFLUENT, "2.16.2", True, (OFFSET_FETCH_STALL,), (SEND_OFFSETS_HANG, UNSTABLE_RESET)),
+    Release(FRANZ, "1.22.6", False),
+    Release(FRANZ, "1.22.6", True),
+    Release(SARAMA, "1.63.0", False),
+    Release(TRANSACTIONAL_SARAMA, "1.63.0", True),
     Release(AIOKAFKA, "0.15.0", False, (IGNORED_ERROR,)),
     Release(AIOKAFKA, "0.15.0", True, (IGNORED_ERROR,)),
     Release(KAFKA_PYTHON, "3.0.13", False, (), (LOST_ASSIGNMENT,)),
     Release(KAFKA_PYTHON, "3.0.13", True, (DROPPED_REQUEST,), (LOST_ASSIGNMENT, FORGOTTEN_BATCH)),
     Release(KAFKAJS, "2.2.4", False),
     Release(KAFKAJS, "2.2.4", True),
-    Release(PLATFORMATIC, "2.15.0", False),
-    Release(PLATFORMATIC, "2.15.0", True, (PRODUCER_ID_ZERO,)),
+    Release(PLATFORMATIC, "2.20.0", False),
+    Release(PLATFORMATIC, "2.20.0", True, (PRODUCER_ID_ZERO,)),
 ]
 
 # A release with a defect, and then one in which that defect is repaired. For Kafka Streams, that is the current one.
@@ -170,11 +172,11 @@ PAIRS = [
     ),
     Release(SARAMA, "1.45.2", False, (REPEATED_SEQUENCE,)),
     Release(SARAMA, "1.61.1", False),
-    Release(AIOKAFKA, "0.12.0", True, (DEAD_COORDINATOR,)),
-    Release(AIOKAFKA, "0.13.0", True, (), (IGNORED_ERROR,)),
-    Release(OLD_AIOKAFKA, "0.7.2", False, (LONE_MARKER,)),
-    Release(OLD_AIOKAFKA, "0.8.0", False),
-    Release(KAFKA_PYTHON, "2.0.2", False, (MARKER_AS_RECORD,)),
+    Release(OLD_AIOKAFKA, "0.12.0", True, (DEAD_COORDINATOR,)),
+    Release(OLD_AIOKAFKA, "0.13.0", True, (), (IGNORED_ERROR,)),
+    Release(OLDEST_AIOKAFKA, "0.7.2", False, (LONE_MARKER,)),
+    Release(OLDEST_AIOKAFKA, "0.8.0", False),
+    Release(OLD_KAFKA_PYTHON, "2.0.2", False, (MARKER_AS_RECORD,)),
     Release(KAFKA_PYTHON, "2.3.3", False),
     Release(KAFKAJS, "1.15.0", False, (ABORTED_FETCH_STALL,)),
     # Its partitioner differs from that of the feed, so one send has records for several brokers.

@@ -12,23 +12,38 @@ from transcript import tools
 
 Client = namedtuple("Client", "name versions install cases cluster", defaults=[()])
 
-PYTHON_CODECS = ["lz4==4.4.4", "python-snappy==0.7.3", "zstandard==0.25.0"]
+PYTHON_CODECS = ["lz4==4.4.5", "python-snappy==0.7.3", "zstandard==0.26.0"]
+
+
+def pypi_with_old_release(old_version, *packages):
+    """Like `pypi`, but runs `old_version` on Python 3.11, because that release does not support a later Python."""
+
+    def install(folder, version):
+        return pypi(*packages, python="3.11" if version == old_version else None)(folder, version)
+
+    return install
+
 
 MATRIX = [
     Client("kcat", ["Debian"], debian("kcat", "kcat"), kafka("kcat.sh")),
     Client(
         "confluent-kafka",
-        ["2.0.2", "2.16.0"],
-        pypi("confluent-kafka=={}"),
+        ["2.0.2", "2.16.2"],
+        pypi_with_old_release("2.0.2", "confluent-kafka=={}"),
         kafka("confluent.py", copier="confluent.py"),
     ),
-    Client("kafka-python", ["2.0.2", "3.0.0"], pypi("kafka-python=={}", *PYTHON_CODECS), kafka("kafka_python.py")),
+    Client(
+        "kafka-python",
+        ["2.0.2", "3.0.13"],
+        pypi_with_old_release("2.0.2", "kafka-python=={}", *PYTHON_CODECS),
+        kafka("kafka_python.py"),
+    ),
     Client("kafkajs", ["1.16.0", "2.2.4"], npm("kafkajs@{}"), kafka("kafkajs.js", "none gzip")),
-    Client("Java", ["2.8.2", "3.9.1", "4.1.1"], maven("kafka-clients"), kafka("Java.java", copier="Java.java")),
-    Client("Kafka Streams", ["3.9.1", "4.1.1"], maven("kafka-streams"), application("Streams.java")),
-    Client("Kafka Connect", ["3.9.1", "4.1.1"], maven("connect-mirror"), application("connect.sh")),
-    Client("franz-go", ["1.15.3", "1.22.4"], go("github.com/twmb/franz-go@v{}"), kafka("franz.go", copier="franz.go")),
-    Client("sarama", ["1.43.3", "1.62.0"], go("github.com/IBM/sarama@v{}"), kafka("sarama.go")),
+    Client("Java", ["2.8.2", "3.9.1", "4.4.0"], maven("kafka-clients"), kafka("Java.java", copier="Java.java")),
+    Client("Kafka Streams", ["3.9.1", "4.4.0"], maven("kafka-streams"), application("Streams.java")),
+    Client("Kafka Connect", ["3.9.1", "4.4.0"], maven("connect-mirror"), application("connect.sh")),
+    Client("franz-go", ["1.15.3", "1.22.6"], go("github.com/twmb/franz-go@v{}"), kafka("franz.go", copier="franz.go")),
+    Client("sarama", ["1.43.3", "1.63.0"], go("github.com/IBM/sarama@v{}"), kafka("sarama.go")),
     Client(
         "franz-go's tests",
         ["1.22.4"],
@@ -66,7 +81,7 @@ MATRIX = [
     Client(
         "elasticsearch",
         ["8.19.3"],
-        pypi("elasticsearch=={}", "confluent-kafka==2.16.0"),
+        pypi("elasticsearch=={}", "confluent-kafka==2.16.2"),
         whole("elasticsearch_py.py"),
     ),
     Client(

@@ -32,7 +32,7 @@ await cluster.close();
 def build():
     """Returns the paths of the packages. `run` would end a release build on a slow machine too early."""
     maturin = INSTALLED / "maturin-zig"
-    pypi("maturin=={}", "ziglang==0.15.2")(maturin, "1.16.0")
+    pypi("maturin=={}", "ziglang==0.17.1")(maturin, "1.17.3")
     words = ["env", f"PATH={maturin}/bin:{os.environ['PATH']}", f"PYTHONPATH={maturin}"]
     words += [HERE.parent / "packaging/build", INSTALLED / "packages"]
     return subprocess.check_output(words, text=True, timeout=7200).splitlines()
@@ -44,7 +44,7 @@ def packages(suffix):
 
 def wheel(folder, user):
     user(sys.executable, "-m", "venv", "venv")
-    user("venv/bin/pip", "install", "pytest==8.4.2", *packages(".whl"))
+    user("venv/bin/pip", "install", "pytest==9.2.0", *packages(".whl"))
     (folder / "test_cluster.py").write_text(PYTHON_TEST)
     user("venv/bin/pytest", "test_cluster.py")
     return "venv/bin/chronik-dev"

@@ -25,7 +25,7 @@ def program(source, cluster, **variables):
 
 def with_serializers(source):
     install = pypi("confluent-kafka[avro,json,protobuf]=={}")
-    return install(INSTALLED / "serializers-python", "2.16.0")(source)
+    return install(INSTALLED / "serializers-python", "2.16.2")(source)
 
 
 def connect(binary, security, *options):
@@ -61,7 +61,7 @@ def refusals(binary):
 def serializers(binary):
     modules = ["twmb/franz-go@v{}", "twmb/franz-go/pkg/sr@v1.5.0"]
     modules += ["bufbuild/protocompile@v0.14.1", "linkedin/goavro/v2@v2.13.0"]
-    build = go(*[f"github.com/{module}" for module in modules])(INSTALLED / "serializers-go", "1.22.4")
+    build = go(*[f"github.com/{module}" for module in modules])(INSTALLED / "serializers-go", "1.22.6")
     topics = ["avro", "json", "protobuf"]
     with Cluster(binary, options=["--schema-registry"]) as cluster:
         cluster.run("topic", "create", *topics, "--partitions", "1")

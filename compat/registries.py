@@ -111,15 +111,12 @@ def pypi(*packages, python=None):
     return install
 
 
-def npm(*packages, nodejs=None):
-    """`nodejs` is a version of Node.js, for a client that needs a newer one than the machine may have."""
-
+def npm(*packages):
     def install(folder, version):
-        node = interpreter("nodejs", nodejs, "node") if nodejs else "node"
         wanted = [package.format(version) for package in packages]
         words = ["npm", "install", "--silent", "--no-audit", "--no-fund", "--prefix"]
         once(folder, lambda unfinished: run(*words, unfinished, *wanted))
-        return lambda name: ["env", f"NODE_PATH={folder}/node_modules", node, PROGRAMS / name]
+        return lambda name: ["env", f"NODE_PATH={folder}/node_modules", "node", PROGRAMS / name]
 
     return install
 

@@ -24,7 +24,7 @@ from registries import INSTALLED, pypi
 
 QUICK = "^stored"
 SEQUENCES = Path(__file__).parent / "sequences"
-PACKAGES = ["hypothesis==6.179.0", "kafka-python==3.0.13", "kio==0.6.5", "crc32c==2.7.1", *PYTHON_CODECS]
+PACKAGES = ["hypothesis==6.179.0", "kafka-python==3.0.13", "kio==0.7.1", "crc32c==2.9.post0", *PYTHON_CODECS]
 
 
 def cases(binary):

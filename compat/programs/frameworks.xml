@@ -20,7 +20,7 @@
         <dependency>
           <groupId>org.apache.flink</groupId>
           <artifactId>flink-connector-kafka</artifactId>
-          <version>4.0.1-2.0</version>
+          <version>5.0.0-2.2</version>
         </dependency>
       </dependencies>
     </profile>
@@ -30,22 +30,22 @@
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-starter-kafka</artifactId>
-          <version>4.0.0</version>
+          <version>4.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.springframework.boot</groupId>
           <artifactId>spring-boot-starter-test</artifactId>
-          <version>4.0.0</version>
+          <version>4.2.1</version>
         </dependency>
         <dependency>
           <groupId>org.junit.platform</groupId>
           <artifactId>junit-platform-console</artifactId>
-          <version>6.0.1</version>
+          <version>6.1.3</version>
         </dependency>
         <dependency>
-          <groupId>com.fasterxml.jackson.core</groupId>
+          <groupId>tools.jackson.core</groupId>
           <artifactId>jackson-databind</artifactId>
-          <version>2.19.2</version>
+          <version>3.3.1</version>
         </dependency>
       </dependencies>
     </profile>

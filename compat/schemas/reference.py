@@ -34,7 +34,7 @@ class Schema(NamedTuple):
 
 class Reference:
     def __enter__(self):
-        words = maven("org.apache.avro:avro")(INSTALLED / "schemas-java", "1.12.1")("SchemaReference.java")
+        words = maven("org.apache.avro:avro")(INSTALLED / "schemas-java", "1.12.2")("SchemaReference.java")
         if CONFLUENT:
             words[words.index("-cp") + 1] += f":{CONFLUENT}"
         self.java = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8")

@@ -172,7 +172,7 @@ func readClientConfig(env map[string]string) (map[string]string, error) {
 		return config, nil
 	}
 	text, err := os.ReadFile(file)
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		if name, value, found := strings.Cut(line, "="); found {
 			config[name] = value
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -106,8 +107,8 @@ func (c *Cluster) Heal() (err error) {
 	}
 	c.mutex.Lock()
 	defer c.mutex.Unlock()
-	for i := len(c.ownFaults) - 1; i >= 0; i-- {
-		err = errors.Join(err, c.HealFault(c.ownFaults[i]))
+	for _, id := range slices.Backward(c.ownFaults) {
+		err = errors.Join(err, c.HealFault(id))
 	}
 	c.ownFaults = nil
 	return err

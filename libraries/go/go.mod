@@ -1,3 +1,3 @@
 module chronik-dev/libraries/go
 
-go 1.22
+go 1.27

@@ -2,7 +2,6 @@
 
 import time
 from dataclasses import dataclass, field
-from typing import Optional
 
 from ._cli import ChronikError, config_text, flags
 
@@ -18,8 +17,8 @@ class Topic:
     """Values that are not set come from the cluster's settings."""
 
     name: str
-    partitions: Optional[int] = None
-    replication_factor: Optional[int] = None
+    partitions: int | None = None
+    replication_factor: int | None = None
     config: dict = field(default_factory=dict)
 
 

@@ -1,7 +1,5 @@
 package dev.chronik;
 
-import com.fasterxml.jackson.databind.JsonNode;
-import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
@@ -22,6 +20,9 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedDeque;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
+import tools.jackson.core.JacksonException;
+import tools.jackson.databind.JsonNode;
+import tools.jackson.databind.ObjectMapper;
 
 /** A chronik-dev cluster. It runs until {@link #close}, or the end of this process. */
 public final class Cluster implements AutoCloseable {
@@ -259,7 +260,7 @@ public final class Cluster implements AutoCloseable {
     private void prepare() {
         // The supervisor prints a line when the cluster is ready.
         if (!isAttached()) data(envelope(supervisor));
-        command("env").forEach(variable -> env.put(variable.path("name").asText(), variable.path("value").asText()));
+        command("env").forEach(variable -> env.put(variable.path("name").asString(), variable.path("value").asString()));
         topics.forEach(topic -> topic.setUp(this));
     }
 
@@ -308,7 +309,7 @@ public final class Cluster implements AutoCloseable {
         try {
             String line = process.inputReader(StandardCharsets.UTF_8).readLine();
             return JSON.readValue(Objects.toString(line, ""), JsonNode.class);
-        } catch (IOException error) {
+        } catch (IOException | JacksonException error) {
             throw new ChronikException("SYSTEM", "chronik-dev printed no JSON: " + error.getMessage(), List.of());
         }
     }
@@ -317,8 +318,8 @@ public final class Cluster implements AutoCloseable {
         JsonNode error = envelope.path("error");
         if (error.isObject()) {
             var hints = new ArrayList<String>();
-            error.path("hints").forEach(hint -> hints.add(hint.asText()));
-            throw new ChronikException(error.path("code").asText(), error.path("message").asText(), hints);
+            error.path("hints").forEach(hint -> hints.add(hint.asString()));
+            throw new ChronikException(error.path("code").asString(), error.path("message").asString(), hints);
         }
         return envelope.path("data");
     }

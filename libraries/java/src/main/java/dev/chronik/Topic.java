@@ -1,12 +1,12 @@
 package dev.chronik;
 
-import com.fasterxml.jackson.databind.JsonNode;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Stream;
+import tools.jackson.databind.JsonNode;
 
 /** Declares a topic. Each method returns a copy. Values that are not set come from the cluster's settings. */
 public final class Topic {
@@ -77,7 +77,7 @@ public final class Topic {
                 .partitions(description.path("partitions").size())
                 .replicationFactor(description.at("/partitions/0/replicas").size());
         for (JsonNode config : description.path("configs")) {
-            topic = topic.config(config.path("name").asText(), config.path("value").asText());
+            topic = topic.config(config.path("name").asString(), config.path("value").asString());
         }
         return topic;
     }

@@ -1,15 +1,15 @@
 package dev.chronik;
 
-import com.fasterxml.jackson.databind.JsonNode;
+import tools.jackson.databind.JsonNode;
 
 /** The data of {@code chronik-dev verdict --json}. */
 public record Verdict(JsonNode data) {
     public boolean passed() {
-        return data.path("verdict").asText().equals("pass");
+        return data.path("verdict").asString().equals("pass");
     }
 
     /** The verdict as the command line prints it. */
     public String text() {
-        return data.path("text").asText();
+        return data.path("text").asString();
     }
 }

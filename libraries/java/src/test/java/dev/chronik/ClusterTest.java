@@ -27,11 +27,11 @@ class ClusterTest {
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             producer.send(new ProducerRecord<>("orders", 0, "1", "order")).get();
             cluster.kill("leader:orders/0");
-            assertEquals("degraded", cluster.command("status").get("state").asText());
+            assertEquals("degraded", cluster.command("status").get("state").asString());
             producer.send(new ProducerRecord<>("orders", 0, "2", "order")).get();
         }
         cluster.heal();
-        assertEquals("ready", cluster.command("status").get("state").asText());
+        assertEquals("ready", cluster.command("status").get("state").asString());
 
         Verdict verdict = cluster.verdict("--strict");
         assertTrue(verdict.passed(), verdict.text());
@@ -92,7 +92,7 @@ class ClusterTest {
                 "reset node-1 node-3",
                 "lose-response produce",
                 "fail fetch NOT_LEADER_OR_FOLLOWER --topic orders --client billing --count 2");
-        assertEquals(expected, cluster.command("status").path("faults").findValuesAsText("fault"));
+        assertEquals(expected, cluster.command("status").path("faults").findValuesAsString("fault"));
     }
 
     @AfterAll
@@ -110,7 +110,7 @@ class ClusterTest {
 
         @Test
         void thePropertyIsSetBeforeSpringReadsIt(Cluster cluster) {
-            assertEquals(cluster.command("status").get("bootstrap").asText(), property);
+            assertEquals(cluster.command("status").get("bootstrap").asString(), property);
         }
 
         @Test

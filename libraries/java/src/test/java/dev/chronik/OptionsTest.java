@@ -2,12 +2,12 @@ package dev.chronik;
 
 import static org.junit.jupiter.api.Assertions.*;
 
-import com.fasterxml.jackson.databind.JsonNode;
 import java.net.URI;
 import org.apache.kafka.clients.admin.Admin;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import tools.jackson.databind.JsonNode;
 
 class OptionsTest {
     static final String PROTOCOL = "spring.kafka.properties.security.protocol";
@@ -28,7 +28,7 @@ class OptionsTest {
             JsonNode prices = cluster.command("topic", "describe", "prices");
             assertEquals(2, prices.get("partitions").size());
             assertEquals(1, prices.at("/partitions/0/replicas").size());
-            assertTrue(prices.findValuesAsText("value").contains("compact"));
+            assertTrue(prices.findValuesAsString("value").contains("compact"));
             cluster.reset();
         }
     }

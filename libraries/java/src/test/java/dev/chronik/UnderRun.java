@@ -27,7 +27,7 @@ class UnderRun {
             other.command("kill", "3");
             assertFails("reset would delete", other::reset);
         }
-        assertEquals(List.of(Long.toString(foreign)), cluster.command("status").path("faults").findValuesAsText("id"));
+        assertEquals(List.of(Long.toString(foreign)), cluster.command("status").path("faults").findValuesAsString("id"));
         cluster.heal();
         assertFails("nodes", () -> Cluster.start(ORDERS.nodes(5)));
         Options larger = new Options().topics(new Topic("orders").partitions(5));

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_supervisor::FaultApi;
 
 use super::feed::BadInput;
+use super::wait_limits::MOMENT;
 
 #[derive(Debug, Default)]
 pub(super) struct ServiceProfile {
@@ -52,6 +53,14 @@ pub(super) enum SecondInstance {
 }
 
 impl ServiceProfile {
+    /// How long a round waits for a commit that a correct service may never send.
+    ///
+    /// The interval comes from a single measurement, and a client on a busy machine commits late. If the round ended just
+    /// before a wrong commit, the service would pass, so the wait is a quarter longer than the interval.
+    pub(super) fn time_to_commit(&self) -> Duration {
+        self.commit_interval + self.commit_interval / 4 + MOMENT
+    }
+
     pub(super) fn forget_trigger_of(&mut self, name: &str) {
         if let Some(topic) = self
             .output_topics

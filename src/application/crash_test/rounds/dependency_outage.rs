@@ -9,7 +9,6 @@ use super::shared::outage::{OutageBounds, run_dependency_outage, wait_for_reacti
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
-use crate::crash_test::wait_limits::MOMENT;
 
 /// Long enough to fill the queue of a service that does not wait for its writes.
 const OUTAGE_UNDER_LOAD: Duration = Duration::from_secs(5);
@@ -47,7 +46,7 @@ async fn cut_off_until_reaction(harness: &mut Harness<'_>, dependency: usize) ->
     let under_load = OUTAGE_UNDER_LOAD.max(harness.profile().commit_interval);
     harness.pass_time(Load::Steady, under_load).await?;
     // A rule for an amount shows an early commit only when all inputs are committed.
-    let until_commit = harness.profile().commit_interval + MOMENT;
+    let until_commit = harness.profile().time_to_commit();
     harness.pass_time(Load::Idle, until_commit).await?;
     if harness.instances().exits > exits {
         // The service has exited at the reset of its connection, and may still be starting.

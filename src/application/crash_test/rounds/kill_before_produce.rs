@@ -39,7 +39,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 async fn hold_and_kill(harness: &mut Harness<'_>, hold: ClientEffect) -> Outcome {
     hit_request(harness, FaultApi::Produce, hold).await?;
     // A service that commits by hand may have left auto commit on, too.
-    let until_commit = harness.profile().commit_interval.max(AUTO_COMMIT) + MOMENT;
+    let until_commit = harness.profile().time_to_commit().max(AUTO_COMMIT + MOMENT);
     harness.pass_time(Load::Steady, until_commit).await?;
     harness.kill_and_restart().await
 }
@@ -66,8 +66,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
     if leaders.len() < 2 {
         return Ok(());
     }
-    let commit_interval = harness.profile().commit_interval;
-    let turns = if commit_interval < AUTO_COMMIT / 2 {
+    let turns = if harness.profile().commit_interval < AUTO_COMMIT / 2 {
         ATTEMPTS
     } else {
         1
@@ -75,7 +74,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
     for leader in leaders.into_iter().take(turns) {
         hold_write_to(harness, leader).await?;
         harness
-            .pass_time(Load::Steady, commit_interval + MOMENT)
+            .pass_time(Load::Steady, harness.profile().time_to_commit())
             .await?;
         harness.kill_and_restart().await?;
     }

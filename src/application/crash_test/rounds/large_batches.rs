@@ -68,7 +68,7 @@ async fn refuse_batches_to_topic(harness: &mut Harness<'_>, output: Option<&str>
     let exits = harness.instances().exits;
     harness.release(backlog).await?;
     wait_until_hit(harness, refusals).await?;
-    let until_commit = harness.profile().commit_interval.max(AUTO_COMMIT) + MOMENT;
+    let until_commit = harness.profile().time_to_commit().max(AUTO_COMMIT + MOMENT);
     // Feed nothing more. A new record would queue behind the refused batches, and delay the flush that precedes the commit.
     harness
         .wait(Load::Idle, until_commit, |harness| {

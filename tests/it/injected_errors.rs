@@ -11,7 +11,7 @@ use kafka_protocol::messages::offset_commit_request::{
 };
 use kafka_protocol::messages::{
     ApiVersionsRequest, ConsumerGroupHeartbeatRequest, EndTxnRequest, GroupId,
-    InitProducerIdResponse, OffsetCommitRequest, TopicName, TransactionalId,
+    InitProducerIdResponse, MetadataRequest, OffsetCommitRequest, TopicName, TransactionalId,
 };
 
 use crate::support::cluster::{SOON, broker_at};
@@ -108,6 +108,23 @@ async fn a_write_is_stored_exactly_if_its_error_says_that_it_may_be() {
             .script("chronik-dev consume a --from-beginning"),
         "NOT_LEADER_OR_FOLLOWER/executed\nNOT_ENOUGH_REPLICAS_AFTER_APPEND\n"
     );
+}
+
+#[tokio::test]
+async fn the_leader_after_leader_not_available_has_a_higher_epoch() {
+    let cluster = RelayedNode::start();
+    let broker = cluster.connect().await;
+    let partition = async || {
+        let all_topics = MetadataRequest::default().with_topics(None);
+        let metadata = broker.call(all_topics).await.unwrap();
+        metadata.topics[0].partitions[0].clone()
+    };
+    cluster.fail_once("metadata LEADER_NOT_AVAILABLE");
+    let without_leader = partition().await;
+    let with_leader = partition().await;
+    assert_eq!(without_leader.leader_id.0, -1);
+    assert_eq!(with_leader.leader_id.0, 1);
+    assert!(without_leader.leader_epoch < with_leader.leader_epoch);
 }
 
 /// Joins the group `g` with the protocol of KIP-848, and returns the member's next heartbeat.

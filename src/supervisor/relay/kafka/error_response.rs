@@ -356,6 +356,9 @@ fn fail_metadata(
             |partition| {
                 partition.error_code = error.code;
                 partition.leader_id = BrokerId(-1);
+                // Kafka raises the epoch when a partition gets a leader, so this state must precede the real one.
+                // librdkafka 2.5 would otherwise ignore the real leader for as long as its epoch lasts.
+                partition.leader_epoch = (partition.leader_epoch - 1).max(-1);
             },
         );
     }

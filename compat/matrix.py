@@ -41,7 +41,7 @@ MATRIX = [
     Client("kafkajs", ["1.16.0", "2.2.4"], npm("kafkajs@{}"), kafka("kafkajs.js", "none gzip")),
     Client("Java", ["2.8.2", "3.9.1", "4.4.0"], maven("kafka-clients"), kafka("Java.java", copier="Java.java")),
     Client("Kafka Streams", ["3.9.1", "4.4.0"], maven("kafka-streams"), application("Streams.java")),
-    Client("Kafka Connect", ["3.9.1", "4.4.0"], maven("connect-mirror"), application("connect.sh")),
+    Client("Kafka Connect", ["3.9.1", "4.3.2"], maven("connect-mirror"), application("connect.sh")),
     Client("franz-go", ["1.15.3", "1.22.6"], go("github.com/twmb/franz-go@v{}"), kafka("franz.go", copier="franz.go")),
     Client("sarama", ["1.43.3", "1.63.0"], go("github.com/IBM/sarama@v{}"), kafka("sarama.go")),
     Client(

@@ -95,7 +95,7 @@ impl Harness<'_> {
     }
 
     /// Waits until each input has an output, whatever else the checks find. The next check reports a timeout.
-    async fn wait_for_outputs(&mut self) -> Outcome {
+    pub(crate) async fn wait_for_outputs(&mut self) -> Outcome {
         let deadline = Instant::now() + self.wait_limits().for_step();
         self.wait_for("the feed", Load::Idle, Self::is_fed).await?;
         while !self.has_all_outputs().await? && Instant::now() < deadline {

@@ -17,9 +17,27 @@ use crate::round::RoundStatus;
 
 const STEP: FaultApi = FaultApi::Produce;
 /// Several times the default `batch.size` of the Java client, for each of three partitions.
-const BURST: u64 = 2000;
-/// A slow service gets as many records as it can work off in this time.
-const MAX_BURST_TIME: Duration = Duration::from_secs(20);
+const BURST: Burst = Burst {
+    records: 2000,
+    max_time: Duration::from_secs(20),
+};
+/// The default `batch.num.messages` of librdkafka. The acks wait meanwhile, so the time is far below a client's timeouts.
+const FILLING_BURST: Burst = Burst {
+    records: 10_000,
+    max_time: Duration::from_secs(5),
+};
+
+struct Burst {
+    records: u32,
+    /// A slow service gets only as many records as it can work off in this time.
+    max_time: Duration,
+}
+
+impl Burst {
+    fn records_at(&self, time_per_record: Duration) -> u32 {
+        (self.max_time.div_duration_f64(time_per_record) as u32).clamp(1, self.records)
+    }
+}
 
 pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
@@ -31,33 +49,54 @@ pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
     for_each_output(harness, refuse_batches_to_topic).await
 }
 
-/// Loses the ack of the first batch while the service still sends the others. Then refuses the batches of a second burst
-/// with a retriable error, so that the client must build them again and again. Some defects show at only one of
-/// many retries.
+/// Loses the ack of the first batch while the service still sends the others. Then lets the producer fill its batches, and
+/// refuses those with a retriable error, so that the client must build them again and again. Some defects show at only one
+/// of many retries, and the more often the larger the batch is (librdkafka 4750).
 async fn retry_burst_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    release_burst(harness, lost_response(STEP, output)).await?;
-    harness.catch_up().await?;
+    let pace = lose_ack_in_burst(harness, output).await?;
 
+    let backlog = feed_backlog(harness, FILLING_BURST.records_at(pace)).await?;
+    let held_acks = harness.hold(ClientEffect::HoldResponses(STEP)).await?;
+    harness.release(backlog).await?;
+    wait_until_quiet(harness).await?;
+
+    // A producer without a limit on its requests in flight has sent everything, so it needs more inputs.
+    let backlog = feed_backlog(harness, BURST.records_at(pace)).await?;
     let error = KafkaError {
         only: Some(RequestFeature::SeveralRecords),
         ..KafkaError::first_in(STEP, Situation::LeaderChange)
     };
     let exits = harness.instances().exits;
-    release_burst(harness, error.effect(output, None)).await?;
+    let refusals = harness.hold(error.effect(output, None)).await?;
+    harness.release(held_acks).await?;
+    harness.release(backlog).await?;
+    wait_until_hit(harness, refusals).await?;
     wait_for_exit_or_outage(harness, exits).await
 }
 
-/// Lets the service fetch a burst at once, and returns when `fault` has hit its outputs.
-async fn release_burst(harness: &mut Harness<'_>, fault: ClientEffect) -> Outcome {
-    let pace = harness.profile().time_per_record;
-    let records = MAX_BURST_TIME.div_duration_f64(pace).min(BURST as f64) as u64;
-    let backlog = build_backlog(harness).await?;
-    harness.feed_and_wait(Input::Records(records)).await?;
-    // The service may have fetched the first records before the hold.
-    harness.pass_time(Load::Idle, MOMENT).await?;
-    let fault = harness.hold(fault).await?;
+/// Returns the time that the service has needed for each record. The few records of `no-fault` show that only roughly.
+async fn lose_ack_in_burst(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome<Duration> {
+    let records = BURST.records_at(harness.profile().time_per_record);
+    let backlog = feed_backlog(harness, records).await?;
+    let lost = harness.hold(lost_response(STEP, output)).await?;
     harness.release(backlog).await?;
-    wait_until_hit(harness, fault).await
+    let released = Instant::now();
+    wait_until_hit(harness, lost).await?;
+    harness.wait_for_outputs().await?;
+    let pace = released.elapsed() / records;
+    harness.catch_up().await?;
+    Ok(pace)
+}
+
+/// Feeds records while the fetches are held. The service gets them at once when the returned hold is released.
+async fn feed_backlog(harness: &mut Harness<'_>, records: u32) -> Outcome<FaultId> {
+    let backlog = build_backlog(harness).await?;
+    harness
+        .feed_and_wait(Input::Records(records.into()))
+        .await?;
+    // The service may have fetched the first records before the hold, and no fault should hit their small batches.
+    wait_until_quiet(harness).await?;
+    Ok(backlog)
 }
 
 /// Refuses each batch of several records as too large, gives the service time to commit, and kills it.
@@ -97,7 +136,7 @@ async fn wait_until_quiet(harness: &mut Harness<'_>) -> Outcome {
 /// than the broker sends a batch of several records only by chance.
 async fn wait_until_hit(harness: &mut Harness<'_>, fault: FaultId) -> Outcome {
     let is_hit = |harness: &Harness<'_>| harness.activity().last_hit == Some(fault);
-    let deadline = Instant::now() + MAX_BURST_TIME + harness.wait_limits().for_step();
+    let deadline = Instant::now() + BURST.max_time + harness.wait_limits().for_step();
     let mut has_caught_up = false;
     while !harness.wait(Load::Idle, MOMENT, is_hit).await? {
         if has_caught_up {

@@ -67,7 +67,9 @@ def add_shared_parts(project, database, billing):
     database["volumes"].append("./data:/var/lib/data")
     database |= {"container_name": f"{project.folder.name}-db", "ports": [f"{free_ports(1)[0]}:5432"]}
     billing["volumes"] += ["./app:/app", "state:/state"]
-    billing["entrypoint"] = ["/bin/sh", "-ec", 'hostname | tee -a /app/starts >>/state/starts; exec "$$@"', "sh"]
+    (project.folder / "app/at_start.sh").touch()
+    script = 'sh /app/at_start.sh || true; hostname | tee -a /app/starts >>/state/starts; exec "$$@"'
+    billing["entrypoint"] = ["/bin/sh", "-ec", script, "sh"]
 
 
 def start_crash_test(project, sink, *options):
@@ -117,6 +119,15 @@ def state_of_stack(project):
     }
 
 
+def dial_published_port_at_start(project):
+    """Lets the service add a row to the running stack, through an address that is not in the compose file."""
+    bridge = docker("network", "inspect", "--format={{(index .IPAM.Config 0).Gateway}}", "bridge").strip()
+    port = project.compose("port", "db", "5432").strip().rpartition(":")[2]
+    insert = "insert into invoices select max(order_id) + 1 from invoices"
+    psql = f"PGCONNECT_TIMEOUT=2 {services.server_programs()}/psql -h {bridge} -p {port} -Ushop -c '{insert}'"
+    (project.folder / "app/at_start.sh").write_text(psql)
+
+
 def beside_running_stack(binary, how):
     """The test changes nothing in the user's own stack, and leaves nothing behind, even if it is ended by `how`."""
     with sink_stack(binary) as project:
@@ -124,9 +135,11 @@ def beside_running_stack(binary, how):
         psql = ["exec", "-T", "db", services.server_programs() / "psql", "-h/tmp", "-Ushop", "-c"]
         insert = ["docker", "compose", "--project-directory", project.folder, *psql, "insert into invoices values (1)"]
         until("the database has a row", partial(succeeds, *insert))
+        dial_published_port_at_start(project)
         project.compose("up", "--detach", "--no-deps", "billing")
         until("the service has started", (project.folder / "app/starts").exists)
         before = state_of_stack(project)
+        assert len(before["rows"].split()) == 2, "the service of the user's own stack did not reach the published port"
         with start_crash_test(project, "fixed") as test:
             until("a round has ended", (project.folder / "report/junit.xml").exists)
             assert private_objects()

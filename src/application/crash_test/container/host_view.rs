@@ -28,6 +28,8 @@ pub struct HostView {
     pub(super) can_reach_container_ips: bool,
     /// Whether no network of the service leads to this machine.
     pub(super) is_internal: bool,
+    /// Whether the test has made all networks internal, to protect the user's running stack.
+    pub(super) is_isolated: bool,
 }
 
 impl HostView {
@@ -42,6 +44,11 @@ impl HostView {
     /// Whether the service runs in a private compose project.
     pub fn is_private(&self) -> bool {
         !self.project_variables.is_empty()
+    }
+
+    /// Whether the private project has no route to this machine or beyond, because the user's own stack is running.
+    pub fn is_isolated(&self) -> bool {
+        self.is_isolated
     }
 
     /// The variables that lead the user's commands to the private project: Compose's own, those of `psql`, and each
@@ -140,6 +147,9 @@ impl HostView {
     pub fn resolve(&self, dependency: &mut Dependency) -> Result<(), ContainerError> {
         if self.is_internal {
             return Err(ContainerError::InternalNetwork);
+        }
+        if self.is_isolated {
+            return Err(ContainerError::Isolated);
         }
         if let Some(name) = dependency.variable_without_host() {
             return Err(ContainerError::NoHost(name.to_owned()));
@@ -248,6 +258,7 @@ mod tests {
             host_aliases: vec!["host.docker.internal".into()],
             can_reach_container_ips: true,
             is_internal: false,
+            is_isolated: false,
         }
     }
 

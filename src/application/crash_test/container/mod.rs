@@ -75,6 +75,10 @@ pub enum ContainerError {
         "the service is only in internal networks, so it cannot reach the relay of a dependency"
     )]
     InternalNetwork,
+    #[error(
+        "your own stack is running, so the private copy has no route to a dependency outside its project"
+    )]
+    Isolated,
     #[error("{0} holds only a port, so the test cannot point the container at its relay")]
     NoHost(String),
     #[error("`{command}` has failed: {reason}")]
@@ -196,7 +200,11 @@ impl ContainerService {
         let docker = &self.command.docker;
         let mut servers = Vec::new();
         let mut project_variables = Vec::new();
+        let can_reach_container_ips = !interface.is_loopback();
+        let mut is_isolated = false;
         if let Some(project) = &self.project {
+            is_isolated =
+                can_reach_container_ips && project.isolate_from_running_stack(docker).await?;
             project.start_dependencies(docker).await?;
             servers = project.wait_for_servers(docker).await?;
             project_variables.extend(project.command_variables());
@@ -216,7 +224,8 @@ impl ContainerService {
             neighbors,
             networks,
             host_aliases,
-            can_reach_container_ips: !interface.is_loopback(),
+            can_reach_container_ips,
+            is_isolated,
             is_internal: self.compose_networks().is_some_and(|networks| {
                 !networks.is_empty() && networks.iter().all(|network| network.internal)
             }),

@@ -87,8 +87,8 @@ pub(super) trait Environment {
     /// Leaves out the partitions that have no leader.
     async fn leaders(&self) -> Result<BTreeMap<Partition, NodeId>>;
 
-    /// The lowest replication factor of all partitions.
-    async fn fewest_replicas(&self) -> Result<usize>;
+    /// The topics whose replication factor is below `minimum`, each with its number of partitions.
+    async fn topics_with_fewer_replicas(&self, minimum: usize) -> Result<BTreeMap<String, usize>>;
 
     /// `None` if the coordinator's address is not that of a node.
     async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>>;

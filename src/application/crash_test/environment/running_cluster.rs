@@ -218,15 +218,13 @@ impl Environment for RunningCluster<'_> {
         Ok(partitions(&view).filter_map(with_leader).collect())
     }
 
-    async fn fewest_replicas(&self) -> Result<usize> {
+    async fn topics_with_fewer_replicas(&self, minimum: usize) -> Result<BTreeMap<String, usize>> {
         let view = self.reader.fetch_metadata().await?;
-        Ok(view
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-            .map(|partition| partition.replicas.len())
-            .min()
-            .unwrap_or_default())
+        let topics = view.topics.iter().filter_map(|topic| {
+            let has_fewer = topic.partitions.first()?.replicas.len() < minimum;
+            has_fewer.then(|| (topic.name.to_string(), topic.partitions.len()))
+        });
+        Ok(topics.collect())
     }
 
     async fn coordinator(&self, key_type: CoordinatorOf, key: &str) -> Result<Option<NodeId>> {

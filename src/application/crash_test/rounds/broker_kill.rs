@@ -94,13 +94,25 @@ async fn wait_for_failover(
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let is_slow = served < partitions
-                && harness.environment().fewest_replicas().await? >= MIN_REPLICAS;
-            return Err(if is_slow {
+            let topics = harness
+                .environment()
+                .topics_with_fewer_replicas(MIN_REPLICAS)
+                .await?;
+            let options = Vec::from_iter(
+                topics
+                    .iter()
+                    .map(|(topic, partitions)| format!("--topic {topic}:{partitions}")),
+            );
+            return Err(if !options.is_empty() {
+                RoundEnd::not_tested(format!(
+                    "a topic with fewer than three replicas cannot be used without the killed broker; add {}, so that the test creates it with three",
+                    options.join(" ")
+                ))
+            } else if served < partitions {
                 RoundEnd::missed("the other brokers did not take over from the killed one in time")
             } else {
                 RoundEnd::not_tested(
-                    "a topic cannot be used without the killed broker; give each topic three replicas, and a min.insync.replicas of at most 2. If the service creates a topic with fewer, name it with --topic, so that the test creates it first",
+                    "a topic cannot be written without the killed broker; give each topic a min.insync.replicas of at most 2",
                 )
             });
         }

@@ -385,8 +385,8 @@ impl Environment for ModelCluster {
         Ok(state.logs.keys().filter_map(with_leader).collect())
     }
 
-    async fn fewest_replicas(&self) -> Result<usize> {
-        Ok(3)
+    async fn topics_with_fewer_replicas(&self, _: usize) -> Result<BTreeMap<String, usize>> {
+        Ok(BTreeMap::new())
     }
 
     async fn coordinator(&self, key_type: CoordinatorOf, _: &str) -> Result<Option<NodeId>> {

@@ -161,6 +161,7 @@ fn hint(error: &ContainerError) -> String {
         ContainerError::ForeignForwarder(name) => format!("`docker stop {name}`, or use another network"),
         ContainerError::Removed | ContainerError::ForwarderStopped => "repeat the test, and leave its containers alone".into(),
         ContainerError::InternalNetwork => "add the service to a network without `internal: true`".into(),
+        ContainerError::Isolated => "stop your stack for the test, or leave out that --dependency".into(),
         ContainerError::NoHost(_) => "name a variable with a URL or HOST:PORT, or set two variables such as DB_HOST and DB_PORT".into(),
     }
 }

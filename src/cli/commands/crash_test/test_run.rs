@@ -184,7 +184,13 @@ async fn start_containers(
             services.join(", ")
         ));
     }
-    Ok(Some(container.start_dependencies(spec).await?))
+    let view = container.start_dependencies(spec).await?;
+    if view.is_isolated() {
+        printer.print_progress(
+            "your own stack is running, so the copy has no route to this machine or the internet",
+        );
+    }
+    Ok(Some(view))
 }
 
 /// The servers and the rules of a service on this machine.

@@ -25,6 +25,7 @@ use tokio::time::{Instant, sleep};
 pub(super) use self::config::{ComposeConfig, NetworkConfig};
 use self::config::{Condition, StartStep};
 pub use self::files::ComposeFiles;
+use self::files::write_file;
 use self::mounts::{DirectoryCopy, PrivateMounts};
 pub use self::obstacles::Obstacle;
 use self::private_copy::PrivateCopy;
@@ -50,10 +51,12 @@ pub(super) struct ComposeProject {
     /// The name of the tested service.
     tested: String,
     file: PathBuf,
-    /// The content of `file`.
-    content: Value,
     steps: Vec<StartStep>,
     copies: Vec<DirectoryCopy>,
+    /// The name of the user's own project.
+    original_name: String,
+    /// Whether the user's commands dial ports that the project publishes.
+    needs_published_ports: bool,
 }
 
 impl ComposeProject {
@@ -76,6 +79,7 @@ impl ComposeProject {
         needed_services::keep_needed(&mut content, &tested);
         obstacles::check(command, &content, &files.original)?;
         let kept_ports = obstacles::check_user_commands(command, user_commands, &files.original)?;
+        let needs_published_ports = !kept_ports.is_empty();
         let copy = PrivateCopy {
             name: &files.name,
             kept_ports,
@@ -90,7 +94,7 @@ impl ComposeProject {
         let file = files
             .write(files::PRIVATE_FILE, &content.to_string())
             .await?;
-        let config: ComposeConfig = serde_json::from_value(content.clone())
+        let config: ComposeConfig = serde_json::from_value(content)
             .map_err(|error| ContainerError::command(&files.compose.words(["config"]), error))?;
         Ok(Self {
             compose: files
@@ -100,9 +104,40 @@ impl ComposeProject {
             config,
             tested,
             file,
-            content,
             copies,
+            original_name: files.original["name"].as_str().unwrap_or_default().into(),
+            needs_published_ports,
         })
+    }
+
+    /// Makes all networks internal if the user's own stack is running, because an address in the code of a service could
+    /// lead to a port of that stack. Returns whether it did. An internal network publishes no port, so the caller must be
+    /// able to reach the containers at their own addresses.
+    pub(super) async fn isolate_from_running_stack(
+        &self,
+        docker: &Docker,
+    ) -> Result<bool, ContainerError> {
+        if self.needs_published_ports || self.config.forwarders().next().is_none() {
+            return Ok(false);
+        }
+        let filters = [format!("label={PROJECT_LABEL}={}", self.original_name)];
+        let stack = docker.containers(&filters).await?;
+        if !stack.iter().any(Container::publishes_ports) {
+            return Ok(false);
+        }
+        let mut content = self.read_file().await?;
+        private_copy::make_networks_internal(&mut content);
+        write_file(&self.file, &content.to_string()).await?;
+        Ok(true)
+    }
+
+    async fn read_file(&self) -> Result<Value, ContainerError> {
+        let unreadable = |source| ContainerError::Unwritable {
+            path: self.file.clone(),
+            source,
+        };
+        let bytes = tokio::fs::read(&self.file).await.map_err(unreadable)?;
+        serde_json::from_slice(&bytes).map_err(|error| unreadable(error.into()))
     }
 
     /// The services other than the tested one, in the order of their starts.

@@ -20,6 +20,7 @@ const DROPPED_KEYS: [&str; 7] = [
     "mac_address",
     "scale",
 ];
+const FORWARDER_NETWORK: &str = "chronik-forwarders";
 
 pub(super) struct PrivateCopy<'a> {
     /// The name of the private project.
@@ -93,6 +94,23 @@ impl PrivateCopy<'_> {
     }
 }
 
+/// Leaves only the forwarders a route to this machine, in a network of their own.
+pub(super) fn make_networks_internal(content: &mut Value) {
+    let networks = content["networks"].as_object_mut().into_iter();
+    for network in networks.flat_map(Map::values_mut) {
+        network["internal"] = true.into();
+    }
+    let project = content["name"].as_str().unwrap_or_default();
+    content["networks"][FORWARDER_NETWORK] =
+        json!({"name": format!("{project}_{FORWARDER_NETWORK}")});
+    let services = content["services"].as_object_mut().into_iter();
+    for service in services.flat_map(Map::values_mut) {
+        if is_forwarder(service) {
+            service["networks"][FORWARDER_NETWORK] = json!({});
+        }
+    }
+}
+
 /// The image that Compose uses for a service of the user's project.
 pub(super) fn image_of(service: &str, original: &Value) -> String {
     let project = original["name"].as_str().unwrap_or_default();
@@ -137,6 +155,8 @@ fn remove(object: &mut Value, keys: &[&str]) {
 
 #[cfg(test)]
 mod tests {
+    use chronik_model::defaults::FORWARDER_LABEL;
+
     use super::*;
 
     fn private_copy(built: &[&str]) -> Value {
@@ -177,6 +197,20 @@ mod tests {
             content["networks"],
             json!({"back": {"name": "test_back", "internal": false}})
         );
+    }
+
+    #[test]
+    fn only_a_forwarder_keeps_a_route_out_of_internal_networks() {
+        let mut content = private_copy(&[]);
+        content["services"]["kafka"] =
+            json!({"labels": {FORWARDER_LABEL: ""}, "networks": {"back": {}}});
+        make_networks_internal(&mut content);
+        let has_route = |name: &str| {
+            let networks = content["services"][name]["networks"].as_object().unwrap();
+            let mut keys = networks.keys();
+            keys.any(|key| content["networks"][key]["internal"] != true)
+        };
+        assert_eq!(["app", "db", "kafka"].map(has_route), [false, false, true]);
     }
 
     #[test]

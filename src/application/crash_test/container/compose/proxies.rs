@@ -113,15 +113,15 @@ impl ComposeProject {
         for route in routes {
             by_server.entry(&route.server.host).or_default().push(route);
         }
-        let mut content = self.content.clone();
-        let hosts = &mut content["services"][&self.tested]["extra_hosts"];
+        let mut content = self.read_file().await?;
+        let hosts = &content["services"][&self.tested]["extra_hosts"];
         let mut entries: Vec<Value> = items(hosts).cloned().collect();
         for (server, routes) in by_server {
             let address = self.start_proxy(docker, &network.name, &routes).await?;
-            let names = host_names(server, &self.content);
+            let names = host_names(server, &content);
             entries.extend(names.iter().map(|name| format!("{name}:{address}").into()));
         }
-        *hosts = entries.into();
+        content["services"][&self.tested]["extra_hosts"] = entries.into();
         write_file(&self.file, &content.to_string()).await
     }
 

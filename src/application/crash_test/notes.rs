@@ -13,6 +13,10 @@ pub(super) struct RoundNotes {
     pub last_hit_error: Option<Round>,
     /// See [`RoundResult::outage`].
     pub outage: Option<SurvivedOutage>,
+    /// The earliest time of an outage at which the service had stopped retrying, and had not exited yet.
+    pub pause_before_exit: Option<Duration>,
+    /// Set for a further try of the round, in which each outage ends at this time.
+    pub outage_limit: Option<Duration>,
     /// See [`CrashTestResult::second_instance`](crate::round::CrashTestResult::second_instance).
     pub second_instance: Option<String>,
     /// The known defects of libraries that the round has met.

@@ -6,14 +6,15 @@ use chronik_supervisor::{FaultApi, HealScope};
 
 use super::ROUND_MARK;
 use super::error::{Outcome, RoundEnd, end_with};
-use super::harness::Harness;
+use super::harness::{Harness, Load};
 use super::profile::Trigger;
 use super::rounds::{Evidence, Round, RoundTraffic, WRITING_STEPS};
-use super::wait_limits::MAX_TRIES;
+use super::wait_limits::{AUTO_COMMIT, MAX_TRIES};
 use crate::finding::FindingKind;
 use crate::round::RoundStatus;
 
 const INTERRUPTED: &str = "a known defect of the library has stalled the service in each try, before the round had injected all its faults";
+const NO_MORE_COMMITS: &str = "the service writes its outputs, but has committed no offset since the fault, so a restart would repeat them all; check that it still commits after an error, or raise --timeout";
 
 /// The result of one try of a round.
 enum TryResult {
@@ -25,7 +26,12 @@ enum TryResult {
 /// The known defects of libraries that the round meets are in the notes of the harness, and not in the result.
 pub(super) async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     harness.mark(&format!("{ROUND_MARK} {round}"));
-    let outcome = try_until_complete(harness, round).await;
+    harness.profile_mut().has_met_fault |= round.has_fault();
+    let mut outcome = try_until_complete(harness, round).await;
+    if outcome.is_ok() && harness.shorten_outages() {
+        harness.mark("another try with outages that end before the service exits");
+        outcome = try_until_complete(harness, round).await;
+    }
     harness.accept_known_failure(round, outcome).await
 }
 
@@ -105,7 +111,7 @@ async fn heal_and_catch_up(harness: &mut Harness<'_>, round: Round) -> Outcome<R
     if round.has_fault() {
         harness.environment().heal(HealScope::All).await?;
         harness.heal_dependencies();
-        let outcome = harness.catch_up().await;
+        let outcome = catch_up_and_commit(harness, round).await;
         status = harness.recover_from_defects(outcome).await?;
     }
     if harness.instances().has_second() {
@@ -113,6 +119,30 @@ async fn heal_and_catch_up(harness: &mut Harness<'_>, round: Round) -> Outcome<R
         status = status.or_worse(harness.recover_from_defects(outcome).await?);
     }
     Ok(status)
+}
+
+/// Outputs do not show that a service still commits, and the restart in a later round would hide that it has stopped. To
+/// save time, the test waits for a rare commit only if the fault has hit a commit.
+async fn catch_up_and_commit(harness: &mut Harness<'_>, round: Round) -> Outcome {
+    let commits = harness.environment().activity().await?.commits;
+    harness.catch_up().await?;
+    let interval = harness.profile().commit_interval;
+    if interval.is_zero() || (interval > AUTO_COMMIT / 2 && !round.hits_commits()) {
+        return Ok(());
+    }
+    let has_committed = |harness: &Harness<'_>| harness.activity().commits > commits;
+    let within = harness.profile().time_to_commit();
+    if has_committed(harness) || harness.wait(Load::Idle, within, has_committed).await? {
+        return Ok(());
+    }
+    let has_resumed = harness
+        .wait_for("a commit", Load::Steady, has_committed)
+        .await?;
+    harness.catch_up().await?;
+    if has_resumed {
+        return Ok(());
+    }
+    Err(RoundEnd::undecided(NO_MORE_COMMITS))
 }
 
 /// Notes the steps that the service has first taken under the fault `trigger`.

@@ -45,6 +45,8 @@ pub(super) struct WaitLimits {
     pub has_command_input: bool,
     /// Whether the service consumes a topic that it writes to. A committed input may then still be on its way.
     pub has_intermediate_topic: bool,
+    /// Whether a fault may have ended an instance that held a lock on a record.
+    pub may_have_stale_lock: bool,
 }
 
 impl WaitLimits {
@@ -69,6 +71,16 @@ impl WaitLimits {
                 Some(interval) if interval * number < MAX_TOTAL_HOLD => with_margin(interval),
                 _ => Duration::ZERO,
             }
+    }
+
+    /// How long a service may restart itself or its consumer without a new output. A correct service may do so until the
+    /// lock of its earlier instance has expired.
+    pub(super) fn for_restarts(&self) -> Duration {
+        if self.may_have_stale_lock {
+            self.timeout
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// How long a finding must last, without a new output, until it decides the round.

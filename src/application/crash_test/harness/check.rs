@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_model::defaults::STUCK_AFTER;
 use chronik_report::Conclusion;
 use tokio::time::{Instant, interval};
 
@@ -9,7 +10,7 @@ use super::{Harness, Load, REACTION, TICK};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::feed::Input;
 use crate::crash_test::wait_limits::{MAX_EXITS, WaitLimits};
-use crate::finding::Severity;
+use crate::finding::{FindingKind, Severity};
 use crate::report::ApplicationReport;
 use crate::report::format::format_count;
 use crate::round::RoundStatus;
@@ -138,9 +139,16 @@ fn decide(
         return Some(RoundStatus::Passed);
     }
     let worst = report.findings.first()?;
+    // A consumer that rejoins its group and writes new outputs does not wait for a lock.
+    let is_idle_loop =
+        worst.kind == FindingKind::RebalanceLoop && without_output >= STUCK_AFTER / 2;
+    let is_exit_loop = exits >= MAX_EXITS;
+    if (is_idle_loop || is_exit_loop) && without_output < limits.for_restarts() {
+        return None;
+    }
     if without_output < limits.for_finding(worst.kind) {
-        let why = format!("the service exited {MAX_EXITS} times without a new output");
-        return (exits >= MAX_EXITS).then_some(RoundStatus::Failed(why));
+        let why = format!("the service exited {exits} times without a new output");
+        return is_exit_loop.then_some(RoundStatus::Failed(why));
     }
     Some(match worst.severity {
         Severity::Error => RoundStatus::Failed(worst.message.clone()),

@@ -316,6 +316,7 @@ impl<'a> Harness<'a> {
             has_transactions: self.has_step(FaultApi::EndTxn),
             has_command_input: rules.iter().any(|rule| rule.input.is_store()),
             has_intermediate_topic: self.checker.has_intermediate_topic(),
+            may_have_stale_lock: self.profile.has_met_fault,
         }
     }
 }

@@ -99,6 +99,22 @@ impl Harness<'_> {
         self.round_notes.outage = Some(outage);
     }
 
+    /// Notes that the service has exited long after its last attempt to write. `at` is a time of the outage between the two.
+    pub(crate) fn note_pause_before_exit(&mut self, at: Duration) {
+        let earliest = self.round_notes.pause_before_exit.get_or_insert(at);
+        *earliest = at.min(*earliest);
+    }
+
+    /// Lets the further outages of this round end in that pause. Returns whether there was one.
+    pub(in crate::crash_test) fn shorten_outages(&mut self) -> bool {
+        self.round_notes.outage_limit = self.round_notes.pause_before_exit;
+        self.round_notes.outage_limit.is_some()
+    }
+
+    pub(crate) fn outage_limit(&self) -> Option<Duration> {
+        self.round_notes.outage_limit
+    }
+
     pub(crate) fn note_second_instance_warning(&mut self, message: String) {
         self.round_notes.second_instance = Some(message);
     }

@@ -70,7 +70,7 @@ async fn retry_burst_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -
     let refusals = harness.hold(error.effect(output, None)).await?;
     harness.release(held_acks).await?;
     harness.release(backlog).await?;
-    wait_until_hit(harness, refusals).await?;
+    wait_until_hit(harness, &[refusals]).await?;
     wait_for_exit_or_outage(harness, exits).await
 }
 
@@ -81,7 +81,7 @@ async fn lose_ack_in_burst(harness: &mut Harness<'_>, output: Option<&str>) -> O
     let lost = harness.hold(lost_response(STEP, output)).await?;
     harness.release(backlog).await?;
     let released = Instant::now();
-    wait_until_hit(harness, lost).await?;
+    wait_until_hit(harness, &[lost]).await?;
     harness.wait_for_outputs().await?;
     let pace = released.elapsed() / records;
     harness.catch_up().await?;
@@ -99,17 +99,50 @@ async fn feed_backlog(harness: &mut Harness<'_>, records: u32) -> Outcome<FaultI
     Ok(backlog)
 }
 
-/// Refuses each batch of several records as too large, gives the service time to commit, and kills it.
+/// Refuses each batch of several records as too large. Two reactions get a further fault: if the service writes the
+/// records to another topic, that topic refuses its batches too. If the service commits before it has sent the records one
+/// by one, those requests fail until the kill.
 async fn refuse_batches_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    let error = KafkaError::first_in(STEP, Situation::BatchTooLarge);
+    let too_large = KafkaError::first_in(STEP, Situation::BatchTooLarge);
+    let began = harness.environment().traffic().await?.now;
+    let had_committed_early = harness.checker().has_seen_early_commit;
+    refuse_and_kill(harness, &[too_large.effect(output, None)]).await?;
+    harness.catch_up().await?;
+    if has_used_alternative(harness, output, began) {
+        refuse_and_kill(harness, &[too_large.effect(None, None)]).await?;
+        harness.catch_up().await?;
+    }
+    if harness.checker().has_seen_early_commit && !had_committed_early {
+        let retriable = KafkaError::first_in(STEP, Situation::LeaderChange);
+        let effects = [too_large, retriable].map(|error| error.effect(output, None));
+        refuse_and_kill(harness, &effects).await?;
+    }
+    Ok(())
+}
+
+/// Whether the service has written, since this time of the recording, to a topic that a rule allows in place of `output`.
+fn has_used_alternative(harness: &Harness<'_>, output: Option<&str>, since: Duration) -> bool {
+    let written = harness.checker().outputs_since(since);
+    let alternatives = output.map_or_default(|topic| harness.checker().alternatives_to(topic));
+    alternatives
+        .iter()
+        .any(|topic| written.contains(&**topic) && !harness.profile().is_regular_output(topic))
+}
+
+/// Lets the service fetch a backlog under these faults, gives it time to commit, and kills it. A request gets the first
+/// fault that matches it.
+async fn refuse_and_kill(harness: &mut Harness<'_>, effects: &[ClientEffect]) -> Outcome {
     let backlog = build_backlog(harness).await?;
     // The service may have fetched the first records before the hold. If their batches were refused, the batches of the
     // backlog would queue behind them, and the service would never get to its commit.
     wait_until_quiet(harness).await?;
-    let refusals = harness.hold(error.effect(output, None)).await?;
+    let mut faults = Vec::new();
+    for effect in effects {
+        faults.push(harness.hold(effect.clone()).await?);
+    }
     let exits = harness.instances().exits;
     harness.release(backlog).await?;
-    wait_until_hit(harness, refusals).await?;
+    wait_until_hit(harness, &faults).await?;
     let until_commit = harness.profile().time_to_commit().max(AUTO_COMMIT + MOMENT);
     // Feed nothing more. A new record would queue behind the refused batches, and delay the flush that precedes the commit.
     harness
@@ -132,10 +165,13 @@ async fn wait_until_quiet(harness: &mut Harness<'_>) -> Outcome {
     }
 }
 
-/// Ends the round if the service works off its backlog without a batch that `fault` could hit. A service that is slower
+/// Ends the round if the service works off its backlog without a batch that `faults` could hit. A service that is slower
 /// than the broker sends a batch of several records only by chance.
-async fn wait_until_hit(harness: &mut Harness<'_>, fault: FaultId) -> Outcome {
-    let is_hit = |harness: &Harness<'_>| harness.activity().last_hit == Some(fault);
+async fn wait_until_hit(harness: &mut Harness<'_>, faults: &[FaultId]) -> Outcome {
+    let is_hit = |harness: &Harness<'_>| {
+        let last_hit = harness.activity().last_hit;
+        last_hit.is_some_and(|fault| faults.contains(&fault))
+    };
     let deadline = Instant::now() + BURST.max_time + harness.wait_limits().for_step();
     let mut has_caught_up = false;
     while !harness.wait(Load::Idle, MOMENT, is_hit).await? {

@@ -245,6 +245,11 @@ impl Round {
         self.kind.name == table::KILL_AFTER_WRITE
     }
 
+    pub(super) fn hits_commits(self) -> bool {
+        let is_commit = |step| [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit].contains(&step);
+        self.evidence() == Evidence::RefusedCommit || self.step.is_some_and(is_commit)
+    }
+
     pub(super) fn selection(self) -> Selection {
         self.kind.selection
     }

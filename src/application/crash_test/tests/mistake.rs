@@ -45,6 +45,12 @@ pub(super) enum Mistake {
     GivesUpAfter(u32),
     /// It skips a batch whose write has failed, commits only after a success, and exits after three skipped batches.
     SkipsUntilExit,
+    /// It skips a batch whose write has failed, commits only after a success, and exits 20 s after the failure.
+    SkipsUntilUnhealthy,
+    /// After its first kill, it exits at each start for this many seconds, as if a lock were stale. That loses nothing.
+    ExitsWhileLocked(u64),
+    /// After a refused commit, it goes on writing, but commits nothing.
+    StopsCommitting,
     /// It takes a transaction for committed after this many failed attempts to end it, with a second between them.
     AssumesCommitAfter(u32),
     /// It does nothing while this node is down.

@@ -52,6 +52,8 @@ fn common_mistakes() -> Vec<(String, Subject)> {
         ("dependency-outage", SINK.with(IgnoresFailedWrites)),
         ("dependency-outage", SINK.with(GivesUpAfter(10))),
         ("dependency-outage", SINK.with(SkipsUntilExit)),
+        ("dependency-outage", SINK.with(SkipsUntilUnhealthy)),
+        ("produce-outage", AT_LEAST_ONCE.with(SkipsUntilUnhealthy)),
         ("write-error", SINK.with(GivesUpAfter(10))),
         ("dependency-outage", SINK.with(CommitsBufferedBatch)),
         ("dependency-outage", BALANCE.with(CommitsBufferedBatch)),

@@ -157,3 +157,27 @@ async fn a_service_that_never_commits_to_the_new_coordinator_does_not_pass_after
         .filter(|period| period.fault == Fault::Process(GROUP_COORDINATOR, ProcessFault::Kill));
     assert_eq!(kills.count(), 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_stops_committing_after_a_refused_commit_does_not_pass() {
+    let report = SINK
+        .with(Mistake::StopsCommitting)
+        .test(&["refused-commit"])
+        .await;
+    assert_eq!(results(&report), ["pass", "unknown"]);
+    assert!(
+        report
+            .headline()
+            .unwrap()
+            .contains("has committed no offset")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_may_exit_again_and_again_until_the_timeout() {
+    for (seconds, expected) in [(50, "pass"), (1000, "fail")] {
+        let subject = SINK.with(Mistake::ExitsWhileLocked(seconds));
+        let report = subject.test(&["kill-after-write"]).await;
+        assert_eq!(results(&report), ["pass", expected]);
+    }
+}

@@ -3,6 +3,9 @@
 //! A service that goes on retrying gets the fault for at least `--outage`, and for more than ten attempts if its back-off
 //! allows that. Ten is the default of Spring Kafka, which then skips the record. The produce requests of a service with
 //! transactions also fail for longer than its transaction timeout, because its producer may report no error before that.
+//!
+//! A service may skip the write, and exit much later, for example by a health check. Its restart would repair the loss, so
+//! the round then runs again, with outages that end before that exit.
 
 use std::time::Duration;
 
@@ -90,6 +93,11 @@ impl Attempts {
         self.count > 0 && now >= self.next_expected().max(self.last + MIN_SILENCE)
     }
 
+    /// `None` unless the service has made no attempt for a long time.
+    fn middle_of_last_pause(&self, now: Duration) -> Option<Duration> {
+        (self.count > 0 && now >= self.last + MIN_SILENCE).then(|| (self.last + now) / 2)
+    }
+
     /// Silence alone does not show that a service has stopped retrying, because its next pause may have any length. The
     /// service must also have written all outputs.
     fn are_enough(&self, now: Duration, bounds: OutageBounds, outputs: Outputs) -> bool {
@@ -128,15 +136,23 @@ pub(crate) async fn wait_for_reaction(
     let mut seen = before;
     let mut outputs = Outputs::Missing;
     while !attempts.are_enough(began.elapsed(), bounds, outputs) {
+        if harness
+            .outage_limit()
+            .is_some_and(|limit| began.elapsed() >= limit)
+        {
+            return Ok(attempts.next_expected().saturating_sub(began.elapsed()));
+        }
         let allows_dead_letters = harness.plan().allows_dead_letters();
         // A check reads the stores, so it is made only if its result matters.
         let needs_check = allows_dead_letters || attempts.is_silent(began.elapsed());
         if needs_check && harness.has_all_outputs().await? {
             outputs = Outputs::Complete;
         }
-        if harness.instances().exits > exits
-            || (allows_dead_letters && outputs == Outputs::Complete)
-        {
+        let has_exited = harness.instances().exits > exits;
+        if has_exited && let Some(at) = attempts.middle_of_last_pause(began.elapsed()) {
+            harness.note_pause_before_exit(at);
+        }
+        if has_exited || (allows_dead_letters && outputs == Outputs::Complete) {
             return Ok(Duration::ZERO);
         }
         if failures(harness) > seen {

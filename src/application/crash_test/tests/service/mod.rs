@@ -1,9 +1,11 @@
 //! A model of a service: it fetches from `in`, collects a batch, writes it, and commits. After any failure it goes back to
 //! its committed offsets. A [`Mistake`] changes one of these steps.
 
+mod commits;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use chronik_protocol::records::Record;
@@ -14,15 +16,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::client::{
-    Failure, Fetched, ModelClient, Positions, Unanswered, check_member, note_transaction_end,
-    store_offsets,
-};
+use super::client::{Failure, Fetched, ModelClient, Positions, Unanswered};
 use super::cluster::{ClusterState, ModelCluster, POLL, partition};
 use super::group::MemberState;
 use super::mistake::Mistake;
 use super::store::{ModelStore, StoreConnection};
-use crate::outcome::BatchState;
 
 /// How long the service collects a batch.
 const LINGER: Duration = Duration::from_millis(150);
@@ -62,6 +60,7 @@ pub(super) struct ServiceDisk {
     unanswered: Arc<Mutex<Option<Unanswered>>>,
     is_broken: AtomicBool,
     starts: AtomicU32,
+    second_start: OnceLock<Instant>,
     /// By the number of the instance, which is its transactional id: the records of its open transaction.
     transactions: Mutex<BTreeMap<u32, Vec<(Partition, i64)>>>,
 }
@@ -80,6 +79,9 @@ pub(super) struct ServiceInstance {
     has_dead_letter_producer: bool,
     /// The batches that it has skipped since its last successful write.
     skipped: u32,
+    /// The time of the first of those.
+    first_skip: Option<Instant>,
+    has_refused_commit: bool,
 }
 
 impl ServiceInstance {
@@ -106,6 +108,8 @@ impl ServiceInstance {
             flushed: Instant::now(),
             has_dead_letter_producer: false,
             skipped: 0,
+            first_skip: None,
+            has_refused_commit: false,
         }
     }
 
@@ -120,6 +124,29 @@ impl ServiceInstance {
 
     fn has(&self, mistake: Mistake) -> bool {
         self.service.mistake == Some(mistake)
+    }
+
+    fn is_locked(&self) -> bool {
+        let Some(Mistake::ExitsWhileLocked(seconds)) = self.service.mistake else {
+            return false;
+        };
+        let disk = &self.service.disk;
+        disk.starts.load(Ordering::Relaxed) > 1
+            && disk
+                .second_start
+                .get_or_init(Instant::now)
+                .elapsed()
+                .as_secs()
+                < seconds
+    }
+
+    fn has_skipped_too_much(&self) -> bool {
+        if self.has(Mistake::SkipsUntilUnhealthy) {
+            self.first_skip
+                .is_some_and(|at| at.elapsed().as_secs() >= 20)
+        } else {
+            self.skipped == 3
+        }
     }
 
     fn must_exit(&self) -> bool {
@@ -143,6 +170,9 @@ impl ServiceInstance {
         if let Some(Mistake::ExitsAndStartsSlowly(seconds)) = self.service.mistake {
             sleep(Duration::from_secs(seconds)).await;
         }
+        if self.is_locked() {
+            return sleep(Duration::from_secs(1)).await;
+        }
         self.abort_transaction();
         while !sigterm.is_cancelled() || self.has(Mistake::IgnoresSigterm) {
             let lease_end = self.positions.is_some().then(|| Instant::now() + LEASE);
@@ -163,7 +193,7 @@ impl ServiceInstance {
                 }
                 self.recover_from(failure).await;
             }
-            if self.must_exit() || self.skipped == 3 {
+            if self.must_exit() || self.has_skipped_too_much() {
                 return;
             }
             sleep(POLL).await;
@@ -257,6 +287,7 @@ impl ServiceInstance {
         if self.has(Mistake::BreaksAfter(failure)) {
             self.service.disk.is_broken.store(true, Ordering::Relaxed);
         }
+        self.has_refused_commit |= failure == Failure::RefusedCommit;
         self.abort_transaction();
         self.batch.clear();
         let has_offsets = !self.client.cluster.lock().group.offsets.is_empty();
@@ -285,6 +316,7 @@ impl ServiceInstance {
     async fn flush(&mut self) -> Result<(), Failure> {
         let mut batch = std::mem::take(&mut self.batch);
         batch.retain(|fetched| id_of(&fetched.record).is_some_and(|id| self.accepts(&id)));
+        let skips = self.has(Mistake::SkipsUntilExit) || self.has(Mistake::SkipsUntilUnhealthy);
         let mut written = self.write(&batch).await;
         if let Some(Mistake::GivesUpAfter(attempts)) = self.service.mistake {
             for _ in 1..attempts {
@@ -293,8 +325,11 @@ impl ServiceInstance {
                     written = self.write(&batch).await;
                 }
             }
-        } else if self.has(Mistake::SkipsUntilExit) && (written.is_err() || batch.is_empty()) {
-            self.skipped += u32::from(!batch.is_empty());
+        } else if skips && (written.is_err() || batch.is_empty()) {
+            if written.is_err() {
+                self.skipped += 1;
+                self.first_skip.get_or_insert_with(Instant::now);
+            }
             return Ok(());
         } else if written.is_err() && self.has(Mistake::CommitsBufferedBatch) {
             self.batch = batch;
@@ -302,6 +337,7 @@ impl ServiceInstance {
             written?;
         }
         self.skipped = 0;
+        self.first_skip = None;
         self.flushed = Instant::now();
         self.commit().await
     }
@@ -400,80 +436,6 @@ impl ServiceInstance {
             })?;
         self.store = Some(connection);
         Ok(is_new)
-    }
-
-    /// Does nothing if the group has these offsets already.
-    async fn commit(&self) -> Result<(), Failure> {
-        let (Some(member), Some(positions)) = (self.member, &self.positions) else {
-            return Ok(());
-        };
-        if let Some(Mistake::CommitsOnlyWithNode(node)) = self.service.mistake
-            && self.client.cluster.lock().killed_at(node).is_some()
-        {
-            return Ok(());
-        }
-        let committed = self.client.cluster.lock().group.offsets.clone();
-        if positions
-            .iter()
-            .all(|(partition, offset)| committed.get(partition) == Some(offset))
-        {
-            return Ok(());
-        }
-        if self.service.output == Output::Transactions {
-            return self.commit_transaction(member, positions).await;
-        }
-        let commit = |state: &mut ClusterState| {
-            check_member(state, member, FaultApi::OffsetCommit)?;
-            store_offsets(state, positions, FaultApi::OffsetCommit);
-            Ok(())
-        };
-        self.client.call(FaultApi::OffsetCommit, None, commit).await
-    }
-
-    /// A real coordinator keeps other members waiting for pending offsets. The model checks the member again instead.
-    async fn commit_transaction(&self, member: u64, positions: &Positions) -> Result<(), Failure> {
-        self.client.call_each(&[FaultApi::AddOffsetsToTxn]).await?;
-        let add_offsets =
-            |state: &mut ClusterState| check_member(state, member, FaultApi::TxnOffsetCommit);
-        self.client
-            .call(FaultApi::TxnOffsetCommit, None, add_offsets)
-            .await?;
-        let commit = |state: &mut ClusterState| {
-            check_member(state, member, FaultApi::EndTxn)?;
-            note_transaction_end(state, self.number);
-            store_offsets(state, positions, FaultApi::TxnOffsetCommit);
-            self.end_transaction(state, BatchState::Committed);
-            Ok(())
-        };
-        let end = async || self.client.call(FaultApi::EndTxn, None, commit).await;
-        let Some(Mistake::AssumesCommitAfter(attempts)) = self.service.mistake else {
-            return end().await;
-        };
-        for _ in 0..attempts {
-            if end().await.is_ok() {
-                return Ok(());
-            }
-            sleep(Duration::from_secs(1)).await;
-        }
-        self.abort_transaction();
-        Ok(())
-    }
-
-    fn abort_transaction(&self) {
-        self.end_transaction(&mut self.client.cluster.lock(), BatchState::Aborted);
-    }
-
-    fn end_transaction(&self, state: &mut ClusterState, result: BatchState) {
-        let open = self
-            .service
-            .disk
-            .transactions
-            .lock()
-            .unwrap()
-            .remove(&self.number);
-        for (partition, offset) in open.unwrap_or_default() {
-            state.logs.get_mut(&partition).unwrap().summary.batches[offset as usize].state = result;
-        }
     }
 }
 

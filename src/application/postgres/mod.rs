@@ -38,6 +38,8 @@ const MAX_FOUND_ROWS: u32 = 10_000;
 
 pub(crate) struct TableRow {
     pub table: String,
+    /// Whether any row of the table has ever been updated.
+    pub has_updates: bool,
     /// By the name of the column.
     pub values: serde_json::Map<String, serde_json::Value>,
 }
@@ -145,11 +147,12 @@ impl PostgresSettings {
         let text = literal(text);
         let as_bytes = format!("encode(convert_to({text}, 'UTF8'), 'hex')");
         let search = |table: &String| {
+            let name = literal(table);
             format!(
-                "(select {}, to_json(whole_row)::text from {table} as whole_row
+                "(select {name}, to_json(whole_row)::text, pg_stat_get_tuples_updated({name}::regclass) > 0
+                from {table} as whole_row
                 where strpos(whole_row::text, {text}) > 0 or strpos(whole_row::text, {as_bytes}) > 0
-                limit {MAX_FOUND_ROWS})",
-                literal(table)
+                limit {MAX_FOUND_ROWS})"
             )
         };
         let tables = self.query(None, TABLES).await?.concat();
@@ -157,6 +160,7 @@ impl PostgresSettings {
         let rows = self.query(None, &searches.join(" union ")).await?;
         let parse = |row: &Vec<String>| TableRow {
             table: row[0].clone(),
+            has_updates: row[2] == "t",
             values: serde_json::from_str(&row[1]).unwrap_or_default(),
         };
         Ok(rows.iter().map(parse).collect())

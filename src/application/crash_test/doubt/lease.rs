@@ -23,11 +23,15 @@ const COMPARED_INPUTS: usize = 5;
 const MIN_ID_CHARS: usize = 7;
 /// A larger number is an id or an amount, and not a status or a count of attempts.
 const MAX_STATUS: u64 = 9;
+/// Fewer messages in a minute may be the pings of a connection pool.
+const MIN_POLLS: usize = 12;
 
 /// The table of a row, and those of its values that can say whether it has been sent.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct RowState {
     table: String,
+    /// Whether the service can have marked the row.
+    has_updates: bool,
     /// By the name of the column. `None` stands for an id, a time or a payload.
     values: Vec<(String, Option<String>)>,
 }
@@ -46,6 +50,7 @@ impl RowState {
         let values = row.values.into_iter();
         Self {
             table: row.table,
+            has_updates: row.has_updates,
             values: values.map(|(name, value)| (name, status(&value))).collect(),
         }
     }
@@ -75,7 +80,7 @@ pub(super) async fn explain_by_lease(
         }
     }
     Some(format!(
-        "{}. The service may still send them after a lease or a back-off. Set --timeout to the longest time that an input may wait, such as 2m; an input that waits longer then gives FAIL",
+        "{}. The service may still send them after a lease or a back-off. Set --timeout to more than the longest lease or back-off of the service; an input that waits longer then gives FAIL",
         evidence?
     ))
 }
@@ -86,7 +91,10 @@ async fn evidence_of_later_send(
     inputs: &SortedInputs<'_>,
 ) -> Option<String> {
     match compare_rows(harness, inputs).await {
-        Ok(RowComparison::LikeSentRows) => None,
+        Ok(RowComparison::Unmarked) if recent_messages(harness) >= MIN_POLLS => Some(
+            "the service marks no row as sent, and keeps polling its store, so it may keep its position elsewhere".into(),
+        ),
+        Ok(RowComparison::LikeSentRows | RowComparison::Unmarked) => None,
         Ok(RowComparison::DiffersIn(table)) => Some(format!(
             "in the table {table}, the service keeps these inputs in another state than the sent ones"
         )),
@@ -102,6 +110,8 @@ enum RowComparison {
     NotFound,
     /// The rows of some missing input say that it has been sent, or say nothing about that.
     LikeSentRows,
+    /// The rows of some missing input are only in tables in which the service updates nothing.
+    Unmarked,
     /// Each compared input has a row that is unlike those of the sent inputs. This is the table of one such row.
     DiffersIn(String),
 }
@@ -127,7 +137,10 @@ async fn compare_rows(
         match states.difference(&sent).next() {
             Some(state) => comparison = RowComparison::DiffersIn(state.table.clone()),
             None if states.is_empty() => {}
-            None => return Ok(RowComparison::LikeSentRows),
+            None if states.iter().any(|state| state.has_updates) => {
+                return Ok(RowComparison::LikeSentRows);
+            }
+            None => return Ok(RowComparison::Unmarked),
         }
     }
     Ok(comparison)
@@ -144,11 +157,17 @@ async fn states_of(
 /// Whether the service has sent nothing to any of its servers at the end of the wait for the missing outputs. A publisher
 /// with a lease would have polled its store.
 fn has_left_its_stores_alone(harness: &Harness<'_>) -> bool {
+    let sees_all_servers =
+        !harness.relays().is_empty() && harness.server_watch().servers.is_empty();
+    sees_all_servers && recent_messages(harness) == 0
+}
+
+/// The number of messages to the dependencies at the end of the wait for the missing outputs.
+fn recent_messages(harness: &Harness<'_>) -> usize {
     let idle_time = harness.plan().timeout * 4 / 5;
-    let relays = harness.relays();
-    let sees_all_servers = !relays.is_empty() && harness.server_watch().servers.is_empty();
-    let mut message_times = relays.iter().flat_map(DependencyRelay::message_times);
-    sees_all_servers && message_times.all(|at| at.elapsed() > idle_time)
+    let relays = harness.relays().iter();
+    let message_times = relays.flat_map(DependencyRelay::message_times);
+    message_times.filter(|at| at.elapsed() <= idle_time).count()
 }
 
 #[cfg(test)]
@@ -160,6 +179,7 @@ mod tests {
     fn state(values: Value) -> RowState {
         RowState::of(TableRow {
             table: "outbox".into(),
+            has_updates: true,
             values: serde_json::from_value(values).unwrap(),
         })
     }

@@ -14,6 +14,8 @@ use crate::round::RoundStatus;
 pub(crate) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
+    /// Whether it has sent a batch with `acks=0`, which gets no response.
+    pub has_batch_without_ack: bool,
     pub has_member_commits: bool,
     pub dead_letters: DeadLetters,
     pub input: InputKind,
@@ -83,7 +85,9 @@ impl DeadLetters {
 impl ServiceFacts {
     pub(crate) fn of(harness: &Harness<'_>) -> Self {
         let inputs = harness.checker().input_ends();
+        let batches = &harness.checker().recording.traffic.batches;
         Self {
+            has_batch_without_ack: batches.iter().any(|batch| batch.acks == 0),
             steps: harness.activity().steps.clone(),
             has_member_commits: [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
                 .into_iter()
@@ -127,6 +131,9 @@ impl ServiceFacts {
                 if !has_committed && has(FaultApi::JoinGroup) =>
             {
                 NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into())
+            }
+            Precondition::Step(FaultApi::Produce) if !has(FaultApi::Produce) && self.has_batch_without_ack => {
+                NotTested("the producer uses acks=0, so it learns of no failed write; set acks=all".into())
             }
             Precondition::Step(step) if !has(step) => NotApplicable(format!("the service sends no {step} requests")),
             Precondition::Commits if !has_committed => NotApplicable("the service commits no offsets".into()),

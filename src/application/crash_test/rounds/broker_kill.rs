@@ -17,11 +17,16 @@ const MIN_REPLICAS: usize = 3;
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    let leaders = used_leaders(harness, harness.regular_output()).await?;
+    // A producer with `acks=0` has no regular output, because none of its requests is seen to succeed.
+    let output = harness.regular_output().or_else(|| {
+        let is_regular = |topic: &str| harness.profile().is_regular_output(topic);
+        harness.checker().busiest_output(is_regular)
+    });
+    let leaders = used_leaders(harness, output).await?;
     let leader = leaders
         .first()
         .ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))?;
-    if harness.regular_output().is_some() {
+    if output.is_some() {
         // Otherwise only chance decides whether a write waits for the dead broker, which may also lead its input.
         hold_write_to(harness, *leader).await?;
     }

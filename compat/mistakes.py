@@ -21,7 +21,12 @@ ONCE = "orders => invoices"
 QUICK = None
 JOBS = 6
 # The variants of billing_dead_letters.py that `produce-outage` finds.
-DEAD_LETTER_MISTAKES = ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"]
+# By the name of a round: the variants of billing_dead_letters.py that it finds.
+DEAD_LETTER_MISTAKES = {
+    "produce-outage": ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"],
+    "batch-too-large": ["commits-then-resends", "ignores-dead-letter"],
+    "leader-kill": ["no-acks"],
+}
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {
     "assumes-abort": "end-txn-outage",
@@ -103,9 +108,9 @@ def only_round(binary, program, variant, *options):
     return result.returncode, data
 
 
-def produce_outage(binary, variant):
-    """Only the variant `correct` may pass. The others lose records in a second error path."""
-    options = ["--expect=orders -> invoices|dead", "--only=produce-outage"]
+def dead_letters(binary, variant, round_name):
+    """Only the variant `correct` may pass. The others lose records in that round."""
+    options = ["--expect=orders -> invoices|dead", f"--only={round_name}"]
     if variant == "ignores-shipment":
         options.append("--expect=orders -> shipments")
     code, data = only_round(binary, "billing_dead_letters.py", variant, *options)
@@ -127,7 +132,8 @@ def cases(binary):
         for mistake in MISTAKES:
             for side in "bug", "fixed":
                 yield f"{mistake.name}/{side} run {number}", partial(crash_test, binary, mistake, side)
-        for variant in "correct", *DEAD_LETTER_MISTAKES:
-            yield f"produce-outage/{variant} run {number}", partial(produce_outage, binary, variant)
+        for round_name, variants in DEAD_LETTER_MISTAKES.items():
+            for variant in "correct", *variants:
+                yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

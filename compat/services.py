@@ -139,14 +139,15 @@ def outbox_test(binary, variant, *options):
     program = [PROGRAMS / "services" / "outbox_publisher.py", variant]
     with postgres() as url:
         run(psql(), url, "-qc", "create table outbox (order_id bigint, claimed_until timestamptz, sent_at timestamptz)")
+        run(psql(), url, "-qc", "create table position as select 0::bigint last_id, null::timestamptz claimed_until")
         code, data = crash_test(binary, url, program, *options, "--only=kill-before-produce", CHRONIK_PROJECT="none")
     return code, data["text"]
 
 
-def a_lease_is_not_a_loss(binary):
-    code, text = outbox_test(binary, "correct")
+def a_lease_is_not_a_loss(binary, variant):
+    code, text = outbox_test(binary, variant)
     assert code == 7 and "--timeout" in text, text
-    code, text = outbox_test(binary, "correct", "--timeout=2m")
+    code, text = outbox_test(binary, variant, "--timeout=2m")
     assert code == 0, text
 
 
@@ -158,7 +159,8 @@ def a_row_that_is_marked_too_early_is_lost(binary):
 def cases(binary):
     yield from stores.cases(binary)
     for number in range(1, int(os.environ.get("RUNS", 1)) + 1):
-        yield f"outbox/lease run {number}", partial(a_lease_is_not_a_loss, binary)
+        for variant in "correct", "cursor":
+            yield f"outbox/{variant} run {number}", partial(a_lease_is_not_a_loss, binary, variant)
         yield f"outbox/marks-first run {number}", partial(a_row_that_is_marked_too_early_is_lost, binary)
         for sink in FAILING_ROUNDS:
             yield f"postgres/{sink} run {number}", partial(gets_its_verdict, binary, sink)

@@ -15,7 +15,7 @@ LABELS = {
 DECLARATIONS = [
     'option java_package = "a.b";',
     "service S { rpc Get(M) returns (stream M) { option deprecated = true; } rpc Put(M) returns (M); }",
-    'enum Old { ZERO = 0 [deprecated = true]; reserved 2 to 5; }',
+    "enum Old { ZERO = 0 [deprecated = true]; reserved 2 to 5; }",
     "message Spare { reserved 1, 3 to 5; }",
 ]
 

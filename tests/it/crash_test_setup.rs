@@ -209,6 +209,17 @@ fn a_service_that_reads_one_partition_gets_the_option_for_that_with_the_line_for
 }
 
 #[test]
+fn a_service_that_creates_a_topic_with_one_replica_gets_the_option_that_lets_a_broker_be_killed() {
+    let user = User::new();
+    let service = format!("$BIN topic create log --if-not-exists -p 3 -r 1; {COPIES_ALL}");
+    let options = [COPY_RULE, "--only=leader-kill", "--topic=log:3"];
+    let (_, first) = crash_test(&user, &options[..2], &service);
+    assert!(first.to_string().contains("add --topic log:3"), "{first}");
+    let (_, second) = crash_test(&user, &options, &service);
+    assert_eq!(second["data"]["rounds"][1]["result"], "pass", "{second}");
+}
+
+#[test]
 fn a_dead_letter_topic_is_not_taken_for_a_field_of_the_input() {
     let rule = "--expect=a.id -> b.id|a.dlq.id";
     assert_passes(crash_test(&User::new(), &[rule, NO_FAULT], COPIES_ALL));

@@ -1,8 +1,10 @@
 """Writes an invoice for each order, or a dead letter if the invoice fails. An argument adds a mistake:
 
+commits-then-resends commits when a batch has failed, and then sends its records one by one
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
+no-acks              uses acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
@@ -17,6 +19,7 @@ GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.co
 # With ignores-flush, no send fails during the outage. So only a kill loses the records.
 DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
+DURABILITY = {"acks": 0} if "no-acks" in sys.argv else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
 
 
@@ -30,13 +33,16 @@ def send(topic, records):
 
 
 consumer = Consumer({**CLUSTER, **GROUP})
-producer = Producer({**CLUSTER, "enable.idempotence": True, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS})
+producer = Producer({**CLUSTER, **DURABILITY, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS})
 # This producer retries for five minutes, so only a kill loses its records.
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         failed = send("invoices", orders)
+        if "commits-then-resends" in sys.argv and failed:
+            consumer.commit(asynchronous=False)
+            failed = [record for record in failed if send("invoices", [record])]
         if "unawaited-letter" in sys.argv:
             for record in failed:
                 background_producer.produce("dead", record.value(), record.key())

@@ -44,8 +44,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use self::container::{
-    ComposeFiles, ContainerCommand, ContainerError, ContainerService, HostView, NotReadyReason,
-    Obstacle, UserCommands,
+    ComposeFiles, ContainerCommand, ContainerError, ContainerService, HostRoute, HostView,
+    NotReadyReason, Obstacle, UserCommands,
 };
 pub use self::dependency::{Dependency, DependencyError};
 use self::dependency::{DependencyRelay, RelayListener};

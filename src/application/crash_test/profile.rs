@@ -23,8 +23,7 @@ pub(super) struct ServiceProfile {
     pub output_topics: Vec<OutputTopic>,
     /// Whether the records of the first round have caused a request to a dependency.
     pub uses_dependencies_regularly: bool,
-    /// Whether a round with a fault has begun.
-    pub has_met_fault: bool,
+    pub has_begun_fault_round: bool,
     pub second_instance: SecondInstance,
     /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
     pub triggers: BTreeMap<FaultApi, Trigger>,

@@ -9,7 +9,7 @@ use super::error::{Outcome, RoundEnd, end_with};
 use super::harness::{Harness, Load};
 use super::profile::Trigger;
 use super::rounds::{Evidence, Round, RoundTraffic, WRITING_STEPS};
-use super::wait_limits::{AUTO_COMMIT, MAX_TRIES};
+use super::wait_limits::{MAX_TRIES, SHORT_COMMIT_INTERVAL};
 use crate::finding::FindingKind;
 use crate::round::RoundStatus;
 
@@ -26,9 +26,12 @@ enum TryResult {
 /// The known defects of libraries that the round meets are in the notes of the harness, and not in the result.
 pub(super) async fn run_round(harness: &mut Harness<'_>, round: Round) -> Outcome {
     harness.mark(&format!("{ROUND_MARK} {round}"));
-    harness.profile_mut().has_met_fault |= round.has_fault();
+    harness.profile_mut().has_begun_fault_round |= round.has_fault();
     let mut outcome = try_until_complete(harness, round).await;
-    if outcome.is_ok() && harness.shorten_outages() {
+    if outcome.is_ok()
+        && let Some(pause) = harness.pause_before_exit()
+    {
+        harness.limit_outages(pause);
         harness.mark("another try with outages that end before the service exits");
         outcome = try_until_complete(harness, round).await;
     }
@@ -121,13 +124,13 @@ async fn heal_and_catch_up(harness: &mut Harness<'_>, round: Round) -> Outcome<R
     Ok(status)
 }
 
-/// Outputs do not show that a service still commits, and the restart in a later round would hide that it has stopped. To
-/// save time, the test waits for a rare commit only if the fault has hit a commit.
+/// Outputs do not show that a service still commits, and the restart in a later round would hide that it has stopped. If
+/// the commit interval is long, the test waits for a commit only in the rounds whose fault hits one.
 async fn catch_up_and_commit(harness: &mut Harness<'_>, round: Round) -> Outcome {
     let commits = harness.environment().activity().await?.commits;
     harness.catch_up().await?;
     let interval = harness.profile().commit_interval;
-    if interval.is_zero() || (interval > AUTO_COMMIT / 2 && !round.hits_commits()) {
+    if interval.is_zero() || (interval > SHORT_COMMIT_INTERVAL && !round.hits_commits()) {
         return Ok(());
     }
     let has_committed = |harness: &Harness<'_>| harness.activity().commits > commits;

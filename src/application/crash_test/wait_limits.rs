@@ -6,6 +6,10 @@ use crate::finding::FindingKind;
 
 /// The default of `auto.commit.interval.ms`.
 pub(super) const AUTO_COMMIT: Duration = Duration::from_secs(5);
+/// Well below auto commit. A test can afford to wait many times for a commit with such an interval.
+pub(super) const SHORT_COMMIT_INTERVAL: Duration = Duration::from_millis(2500);
+/// A consumer that has rejoined its group for 30 s, and has had no new output for this time, may be waiting for a lock.
+pub(super) const IDLE_IN_LOOP: Duration = Duration::from_secs(15);
 /// Long enough for a client to react, or to send its next requests.
 pub(super) const MOMENT: Duration = Duration::from_millis(400);
 /// A service that exits this often without a new output does not recover.
@@ -45,8 +49,9 @@ pub(super) struct WaitLimits {
     pub has_command_input: bool,
     /// Whether the service consumes a topic that it writes to. A committed input may then still be on its way.
     pub has_intermediate_topic: bool,
-    /// Whether a fault may have ended an instance that held a lock on a record.
-    pub may_have_stale_lock: bool,
+    /// How long a service may restart itself or its consumer without a new output. After a fault, a correct service may do
+    /// so until the lock of its earlier instance has expired.
+    pub restart_time: Duration,
 }
 
 impl WaitLimits {
@@ -71,16 +76,6 @@ impl WaitLimits {
                 Some(interval) if interval * number < MAX_TOTAL_HOLD => with_margin(interval),
                 _ => Duration::ZERO,
             }
-    }
-
-    /// How long a service may restart itself or its consumer without a new output. A correct service may do so until the
-    /// lock of its earlier instance has expired.
-    pub(super) fn for_restarts(&self) -> Duration {
-        if self.may_have_stale_lock {
-            self.timeout
-        } else {
-            Duration::ZERO
-        }
     }
 
     /// How long a finding must last, without a new output, until it decides the round.

@@ -221,11 +221,6 @@ impl Container {
         ports.filter_map(|port| port.strip_suffix("/tcp")?.parse().ok())
     }
 
-    pub(super) fn publishes_ports(&self) -> bool {
-        self.exposed_ports()
-            .any(|port| self.published(port).is_some())
-    }
-
     /// The port of this machine that leads to `port` in the container.
     pub(super) fn published(&self, port: u16) -> Option<u16> {
         let published = self

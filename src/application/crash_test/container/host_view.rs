@@ -26,10 +26,19 @@ pub struct HostView {
     pub(super) host_aliases: Vec<String>,
     /// False if the containers are in a virtual machine, so that only their published ports can be reached.
     pub(super) can_reach_container_ips: bool,
-    /// Whether no network of the service leads to this machine.
-    pub(super) is_internal: bool,
-    /// Whether the test has made all networks internal, to protect the user's running stack.
-    pub(super) is_isolated: bool,
+    pub route: HostRoute,
+}
+
+/// Whether the service can dial this machine. A port is one of the user's own stack that is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HostRoute {
+    Open,
+    /// The test cannot close the route, so an address in the code of the service could reach that port.
+    OpenToRunningStack(u16),
+    /// The test has made all networks internal, to protect that port.
+    Isolated(u16),
+    /// The compose file gives the service only internal networks.
+    InternalNetwork,
 }
 
 impl HostView {
@@ -44,11 +53,6 @@ impl HostView {
     /// Whether the service runs in a private compose project.
     pub fn is_private(&self) -> bool {
         !self.project_variables.is_empty()
-    }
-
-    /// Whether the private project has no route to this machine or beyond, because the user's own stack is running.
-    pub fn is_isolated(&self) -> bool {
-        self.is_isolated
     }
 
     /// The variables that lead the user's commands to the private project: Compose's own, those of `psql`, and each
@@ -145,11 +149,10 @@ impl HostView {
 
     /// Gives a dependency its address on this machine. Fails if the container could not reach a relay.
     pub fn resolve(&self, dependency: &mut Dependency) -> Result<(), ContainerError> {
-        if self.is_internal {
-            return Err(ContainerError::InternalNetwork);
-        }
-        if self.is_isolated {
-            return Err(ContainerError::Isolated);
+        match self.route {
+            HostRoute::InternalNetwork => return Err(ContainerError::InternalNetwork),
+            HostRoute::Isolated(_) => return Err(ContainerError::Isolated),
+            HostRoute::Open | HostRoute::OpenToRunningStack(_) => {}
         }
         if let Some(name) = dependency.variable_without_host() {
             return Err(ContainerError::NoHost(name.to_owned()));
@@ -257,8 +260,7 @@ mod tests {
             networks: vec!["shop_default".into()],
             host_aliases: vec!["host.docker.internal".into()],
             can_reach_container_ips: true,
-            is_internal: false,
-            is_isolated: false,
+            route: HostRoute::Open,
         }
     }
 

@@ -22,6 +22,7 @@ mod processes;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -35,7 +36,7 @@ pub(super) use self::compose::Route;
 pub use self::compose::{ComposeFiles, Obstacle, UserCommands};
 use self::compose::{ComposeProject, NetworkConfig};
 use self::docker::quoted;
-pub use self::host_view::HostView;
+pub use self::host_view::{HostRoute, HostView};
 pub(super) use self::launcher::{BOOTSTRAP_VARIABLES, ContainerLauncher};
 
 /// The containers of a test have this label, with the name of its cluster.
@@ -51,6 +52,8 @@ pub enum ContainerError {
     NotPrivate { service: String, obstacle: Obstacle },
     #[error("cannot write {}: {source}", path.display())]
     Unwritable { path: PathBuf, source: io::Error },
+    #[error("cannot read {}: {source}", path.display())]
+    Unreadable { path: PathBuf, source: io::Error },
     #[error("the forwarders of the compose network do not lead to the cluster of the test")]
     NotForwarded,
     #[error(
@@ -200,11 +203,11 @@ impl ContainerService {
         let docker = &self.command.docker;
         let mut servers = Vec::new();
         let mut project_variables = Vec::new();
-        let can_reach_container_ips = !interface.is_loopback();
-        let mut is_isolated = false;
+        let route = self.route_to_host(interface);
         if let Some(project) = &self.project {
-            is_isolated =
-                can_reach_container_ips && project.isolate_from_running_stack(docker).await?;
+            if matches!(route, HostRoute::Isolated(_)) {
+                project.isolate().await?;
+            }
             project.start_dependencies(docker).await?;
             servers = project.wait_for_servers(docker).await?;
             project_variables.extend(project.command_variables());
@@ -224,12 +227,28 @@ impl ContainerService {
             neighbors,
             networks,
             host_aliases,
-            can_reach_container_ips,
-            is_isolated,
-            is_internal: self.compose_networks().is_some_and(|networks| {
-                !networks.is_empty() && networks.iter().all(|network| network.internal)
-            }),
+            can_reach_container_ips: !interface.is_loopback(),
+            route,
         })
+    }
+
+    /// `interface` is the address at which the connections of containers arrive. If it is on loopback, this machine reaches
+    /// the containers only through published ports, which an internal network does not have.
+    fn route_to_host(&self, interface: Ipv4Addr) -> HostRoute {
+        let Some(project) = &self.project else {
+            return HostRoute::Open;
+        };
+        let networks = self.compose_networks().unwrap_or_default();
+        if !networks.is_empty() && networks.iter().all(|network| network.internal) {
+            return HostRoute::InternalNetwork;
+        }
+        match project.port_of_running_stack {
+            None => HostRoute::Open,
+            Some(port) if project.can_be_isolated() && !interface.is_loopback() => {
+                HostRoute::Isolated(port)
+            }
+            Some(port) => HostRoute::OpenToRunningStack(port),
+        }
     }
 
     /// The other services of the private compose project that have exited with an error, each with its exit code. Fails if

@@ -23,8 +23,6 @@ const COMPARED_INPUTS: usize = 5;
 const MIN_ID_CHARS: usize = 7;
 /// A larger number is an id or an amount, and not a status or a count of attempts.
 const MAX_STATUS: u64 = 9;
-/// Fewer messages in a minute may be the pings of a connection pool.
-const MIN_POLLS: usize = 12;
 
 /// The table of a row, and those of its values that can say whether it has been sent.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -91,27 +89,23 @@ async fn evidence_of_later_send(
     inputs: &SortedInputs<'_>,
 ) -> Option<String> {
     match compare_rows(harness, inputs).await {
-        Ok(RowComparison::Unmarked) if recent_messages(harness) >= MIN_POLLS => Some(
-            "the service marks no row as sent, and keeps polling its store, so it may keep its position elsewhere".into(),
-        ),
-        Ok(RowComparison::LikeSentRows | RowComparison::Unmarked) => None,
+        Ok(RowComparison::LikeSentRows) => None,
         Ok(RowComparison::DiffersIn(table)) => Some(format!(
             "in the table {table}, the service keeps these inputs in another state than the sent ones"
         )),
-        Ok(RowComparison::NotFound) if has_left_its_stores_alone(harness) => None,
-        Ok(RowComparison::NotFound) | Err(_) => {
+        Ok(RowComparison::NoMarks) if has_stopped_polling(harness) => None,
+        Ok(RowComparison::NoMarks) | Err(_) => {
             Some("the test cannot see whether the service has marked these inputs as sent".into())
         }
     }
 }
 
 enum RowComparison {
-    /// The test cannot find the rows: their store is not PostgreSQL, or their ids are too short.
-    NotFound,
+    /// The test cannot find the rows, because their store is not PostgreSQL or their ids are too short. Or the service
+    /// never updates their tables, and so may keep a cursor elsewhere.
+    NoMarks,
     /// The rows of some missing input say that it has been sent, or say nothing about that.
     LikeSentRows,
-    /// The rows of some missing input are only in tables in which the service updates nothing.
-    Unmarked,
     /// Each compared input has a row that is unlike those of the sent inputs. This is the table of one such row.
     DiffersIn(String),
 }
@@ -122,7 +116,7 @@ async fn compare_rows(
 ) -> Result<RowComparison, CrashTestError> {
     let mut all = inputs.arrived.iter().chain(&inputs.missing);
     if all.any(|input| input.id_text.len() < MIN_ID_CHARS) {
-        return Ok(RowComparison::NotFound);
+        return Ok(RowComparison::NoMarks);
     }
     // The last outputs may be from the batch that the fault has interrupted, whose rows are not marked yet.
     let mut oldest_first = Vec::from_iter(&inputs.arrived);
@@ -131,16 +125,15 @@ async fn compare_rows(
     for input in oldest_first.into_iter().take(COMPARED_INPUTS) {
         sent.extend(states_of(harness, input).await?);
     }
-    let mut comparison = RowComparison::NotFound;
+    let mut comparison = RowComparison::NoMarks;
     for input in inputs.missing.iter().take(COMPARED_INPUTS) {
         let states = states_of(harness, input).await?;
         match states.difference(&sent).next() {
             Some(state) => comparison = RowComparison::DiffersIn(state.table.clone()),
-            None if states.is_empty() => {}
             None if states.iter().any(|state| state.has_updates) => {
                 return Ok(RowComparison::LikeSentRows);
             }
-            None => return Ok(RowComparison::Unmarked),
+            None => {}
         }
     }
     Ok(comparison)
@@ -156,18 +149,16 @@ async fn states_of(
 
 /// Whether the service has sent nothing to any of its servers at the end of the wait for the missing outputs. A publisher
 /// with a lease would have polled its store.
-fn has_left_its_stores_alone(harness: &Harness<'_>) -> bool {
-    let sees_all_servers =
-        !harness.relays().is_empty() && harness.server_watch().servers.is_empty();
-    sees_all_servers && recent_messages(harness) == 0
-}
-
-/// The number of messages to the dependencies at the end of the wait for the missing outputs.
-fn recent_messages(harness: &Harness<'_>) -> usize {
+fn has_stopped_polling(harness: &Harness<'_>) -> bool {
+    let watch = harness.server_watch();
+    let mut dependencies = harness.plan().dependencies.iter();
+    let knows_servers =
+        watch.has_looked || dependencies.any(|server| server.compose_service().is_some());
+    let relays = harness.relays();
+    let relays_all_servers = knows_servers && !relays.is_empty() && watch.servers.is_empty();
     let idle_time = harness.plan().timeout * 4 / 5;
-    let relays = harness.relays().iter();
-    let message_times = relays.flat_map(DependencyRelay::message_times);
-    message_times.filter(|at| at.elapsed() <= idle_time).count()
+    let mut message_times = relays.iter().flat_map(DependencyRelay::message_times);
+    relays_all_servers && message_times.all(|at| at.elapsed() > idle_time)
 }
 
 #[cfg(test)]

@@ -222,7 +222,7 @@ impl Environment for RunningCluster<'_> {
         let view = self.reader.fetch_metadata().await?;
         let topics = view.topics.iter().filter_map(|topic| {
             let has_fewer = topic.partitions.first()?.replicas.len() < minimum;
-            has_fewer.then(|| (topic.name.to_string(), topic.partitions.len()))
+            has_fewer.then(|| (topic.name.clone(), topic.partitions.len()))
         });
         Ok(topics.collect())
     }

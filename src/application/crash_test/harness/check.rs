@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use chronik_model::defaults::STUCK_AFTER;
 use chronik_report::Conclusion;
 use tokio::time::{Instant, interval};
 
 use super::{Harness, Load, REACTION, TICK};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::feed::Input;
-use crate::crash_test::wait_limits::{MAX_EXITS, WaitLimits};
+use crate::crash_test::wait_limits::{IDLE_IN_LOOP, MAX_EXITS, WaitLimits};
 use crate::finding::{FindingKind, Severity};
 use crate::report::ApplicationReport;
 use crate::report::format::format_count;
@@ -140,10 +139,9 @@ fn decide(
     }
     let worst = report.findings.first()?;
     // A consumer that rejoins its group and writes new outputs does not wait for a lock.
-    let is_idle_loop =
-        worst.kind == FindingKind::RebalanceLoop && without_output >= STUCK_AFTER / 2;
+    let is_idle_loop = worst.kind == FindingKind::RebalanceLoop && without_output >= IDLE_IN_LOOP;
     let is_exit_loop = exits >= MAX_EXITS;
-    if (is_idle_loop || is_exit_loop) && without_output < limits.for_restarts() {
+    if (is_idle_loop || is_exit_loop) && without_output < limits.restart_time {
         return None;
     }
     if without_output < limits.for_finding(worst.kind) {

@@ -316,7 +316,11 @@ impl<'a> Harness<'a> {
             has_transactions: self.has_step(FaultApi::EndTxn),
             has_command_input: rules.iter().any(|rule| rule.input.is_store()),
             has_intermediate_topic: self.checker.has_intermediate_topic(),
-            may_have_stale_lock: self.profile.has_met_fault,
+            restart_time: if self.profile.has_begun_fault_round {
+                self.plan.timeout
+            } else {
+                Duration::ZERO
+            },
         }
     }
 }

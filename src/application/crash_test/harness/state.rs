@@ -105,10 +105,13 @@ impl Harness<'_> {
         *earliest = at.min(*earliest);
     }
 
-    /// Lets the further outages of this round end in that pause. Returns whether there was one.
-    pub(in crate::crash_test) fn shorten_outages(&mut self) -> bool {
-        self.round_notes.outage_limit = self.round_notes.pause_before_exit;
-        self.round_notes.outage_limit.is_some()
+    pub(in crate::crash_test) fn pause_before_exit(&self) -> Option<Duration> {
+        self.round_notes.pause_before_exit
+    }
+
+    /// Ends each further outage of this round after `limit`.
+    pub(in crate::crash_test) fn limit_outages(&mut self, limit: Duration) {
+        self.round_notes.outage_limit = Some(limit);
     }
 
     pub(crate) fn outage_limit(&self) -> Option<Duration> {

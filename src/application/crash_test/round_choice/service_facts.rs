@@ -14,8 +14,8 @@ use crate::round::RoundStatus;
 pub(crate) struct ServiceFacts {
     /// The APIs that it has used with success.
     pub steps: BTreeSet<FaultApi>,
-    /// Whether it has sent a batch with `acks=0`, which gets no response.
-    pub has_batch_without_ack: bool,
+    /// The values of `acks` in its produce requests. A request with 0 gets no response, so it is not in `steps`.
+    pub acks: BTreeSet<i16>,
     pub has_member_commits: bool,
     pub dead_letters: DeadLetters,
     pub input: InputKind,
@@ -87,7 +87,7 @@ impl ServiceFacts {
         let inputs = harness.checker().input_ends();
         let batches = &harness.checker().recording.traffic.batches;
         Self {
-            has_batch_without_ack: batches.iter().any(|batch| batch.acks == 0),
+            acks: batches.iter().map(|batch| batch.acks).collect(),
             steps: harness.activity().steps.clone(),
             has_member_commits: [FaultApi::OffsetCommit, FaultApi::TxnOffsetCommit]
                 .into_iter()
@@ -132,7 +132,7 @@ impl ServiceFacts {
             {
                 NotTested("the service joined a group and committed nothing; if it commits rarely, raise --timeout".into())
             }
-            Precondition::Step(FaultApi::Produce) if !has(FaultApi::Produce) && self.has_batch_without_ack => {
+            Precondition::Step(FaultApi::Produce) if !has(FaultApi::Produce) && self.acks.contains(&0) => {
                 NotTested("the producer uses acks=0, so it learns of no failed write; set acks=all".into())
             }
             Precondition::Step(step) if !has(step) => NotApplicable(format!("the service sends no {step} requests")),

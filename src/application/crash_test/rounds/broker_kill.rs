@@ -99,21 +99,10 @@ async fn wait_for_failover(
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let topics = harness
-                .environment()
-                .topics_with_fewer_replicas(MIN_REPLICAS)
-                .await?;
-            let options = Vec::from_iter(
-                topics
-                    .iter()
-                    .map(|(topic, partitions)| format!("--topic {topic}:{partitions}")),
-            );
-            return Err(if !options.is_empty() {
-                RoundEnd::not_tested(format!(
-                    "a topic with fewer than three replicas cannot be used without the killed broker; add {}, so that the test creates it with three",
-                    options.join(" ")
-                ))
-            } else if served < partitions {
+            if let Some(end) = explain_by_replicas(harness).await? {
+                return Err(end);
+            }
+            return Err(if served < partitions {
                 RoundEnd::missed("the other brokers did not take over from the killed one in time")
             } else {
                 RoundEnd::not_tested(
@@ -123,4 +112,22 @@ async fn wait_for_failover(
         }
         harness.pass_time(Load::Idle, MOMENT).await?;
     }
+}
+
+/// `None` if each topic has enough replicas for a failover.
+async fn explain_by_replicas(harness: &Harness<'_>) -> Outcome<Option<RoundEnd>> {
+    let topics = harness
+        .environment()
+        .topics_with_fewer_replicas(MIN_REPLICAS)
+        .await?;
+    let options: Vec<_> = topics
+        .iter()
+        .map(|(topic, partitions)| format!("--topic {topic}:{partitions}"))
+        .collect();
+    Ok((!options.is_empty()).then(|| {
+        RoundEnd::not_tested(format!(
+            "a topic with fewer than {MIN_REPLICAS} replicas cannot be used without the killed broker; add {}, so that the test creates it with enough",
+            options.join(" ")
+        ))
+    }))
 }

@@ -11,7 +11,7 @@ use super::shared::{ATTEMPTS, for_each_output};
 use crate::crash_test::error::{Outcome, end_with, status_so_far};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
-use crate::crash_test::wait_limits::{AUTO_COMMIT, MOMENT};
+use crate::crash_test::wait_limits::{AUTO_COMMIT, MOMENT, SHORT_COMMIT_INTERVAL};
 use crate::finding::FindingKind;
 
 /// The single requests that are held for any service, and for one whose traffic has shown an early commit.
@@ -66,7 +66,7 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
     if leaders.len() < 2 {
         return Ok(());
     }
-    let turns = if harness.profile().commit_interval < AUTO_COMMIT / 2 {
+    let turns = if harness.profile().commit_interval < SHORT_COMMIT_INTERVAL {
         ATTEMPTS
     } else {
         1
@@ -85,7 +85,8 @@ async fn hold_each_leader(harness: &mut Harness<'_>) -> Outcome {
 /// gets a backlog, and its produce requests pass one at a time, until a commit has overtaken one.
 async fn hold_each_request(harness: &mut Harness<'_>) -> Outcome {
     let profile = harness.profile();
-    if !harness.has_step(FaultApi::OffsetCommit) || profile.commit_interval > AUTO_COMMIT / 2 {
+    if !harness.has_step(FaultApi::OffsetCommit) || profile.commit_interval > SHORT_COMMIT_INTERVAL
+    {
         return Ok(());
     }
     let backlog = if profile.time_per_record.is_zero() {

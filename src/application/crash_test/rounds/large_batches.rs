@@ -21,7 +21,8 @@ const BURST: Burst = Burst {
     records: 2000,
     max_time: Duration::from_secs(20),
 };
-/// The default `batch.num.messages` of librdkafka. The acks wait meanwhile, so the time is far below a client's timeouts.
+/// `records` is the default `batch.num.messages` of librdkafka. The acks are held during this burst, so `max_time` is far
+/// below the request timeout of a client.
 const FILLING_BURST: Burst = Burst {
     records: 10_000,
     max_time: Duration::from_secs(5),
@@ -51,14 +52,16 @@ pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
 
 /// Loses the ack of the first batch while the service still sends the others. Then lets the producer fill its batches, and
 /// refuses those with a retriable error, so that the client must build them again and again. Some defects show at only one
-/// of many retries, and the more often the larger the batch is (librdkafka 4750).
+/// of many retries. Larger batches make them more likely (librdkafka 4750).
 async fn retry_burst_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let pace = lose_ack_in_burst(harness, output).await?;
 
-    let backlog = feed_backlog(harness, FILLING_BURST.records_at(pace)).await?;
+    let records = FILLING_BURST.records_at(pace);
+    let backlog = feed_backlog(harness, records).await?;
     let held_acks = harness.hold(ClientEffect::HoldResponses(STEP)).await?;
     harness.release(backlog).await?;
-    wait_until_quiet(harness).await?;
+    // No relay can see the service work off what it has fetched, because its producer waits for the acks.
+    harness.pass_time(Load::Idle, pace * records).await?;
 
     // A producer without a limit on its requests in flight has sent everything, so it needs more inputs.
     let backlog = feed_backlog(harness, BURST.records_at(pace)).await?;
@@ -105,14 +108,13 @@ async fn feed_backlog(harness: &mut Harness<'_>, records: u32) -> Outcome<FaultI
 async fn refuse_batches_to_topic(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let too_large = KafkaError::first_in(STEP, Situation::BatchTooLarge);
     let began = harness.environment().traffic().await?.now;
-    let had_committed_early = harness.checker().has_seen_early_commit;
     refuse_and_kill(harness, &[too_large.effect(output, None)]).await?;
     harness.catch_up().await?;
     if has_used_alternative(harness, output, began) {
         refuse_and_kill(harness, &[too_large.effect(None, None)]).await?;
         harness.catch_up().await?;
     }
-    if harness.checker().has_seen_early_commit && !had_committed_early {
+    if harness.checker().has_seen_early_commit {
         let retriable = KafkaError::first_in(STEP, Situation::LeaderChange);
         let effects = [too_large, retriable].map(|error| error.effect(output, None));
         refuse_and_kill(harness, &effects).await?;
@@ -153,7 +155,7 @@ async fn refuse_and_kill(harness: &mut Harness<'_>, effects: &[ClientEffect]) ->
     harness.kill_and_restart().await
 }
 
-/// Waits until the service has neither fetched nor produced a record for two moments.
+/// Returns when the service has fetched and produced nothing for 0.8 s, or after the time of a step.
 async fn wait_until_quiet(harness: &mut Harness<'_>) -> Outcome {
     let deadline = Instant::now() + harness.wait_limits().for_step();
     loop {

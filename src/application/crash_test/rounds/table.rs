@@ -302,7 +302,7 @@ pub(super) static KINDS: &[RoundKind] = &[
     },
     RoundKind {
         name: "burst",
-        description: "Many inputs arrived at once, twice. The first time, a batch of outputs got no response. The second time, the acks were held back until the batches were full. Then all batches got a retriable error for as long as --outage says.",
+        description: "Bursts of inputs arrived. One batch of outputs got no response, and later the full batches got a retriable error for as long as --outage says.",
         needs: &[Step(Fetch), Step(Produce)],
         selection: Selection::Default,
         evidence: Evidence::RequestFailed,

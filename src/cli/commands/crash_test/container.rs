@@ -154,7 +154,7 @@ fn hint(error: &ContainerError) -> String {
     match error {
         ContainerError::NotOneService => "name the service to test, as in `docker compose up billing`; its dependencies start with it".into(),
         ContainerError::NotPrivate { obstacle, .. } => hint_for_obstacle(obstacle).into(),
-        ContainerError::Unwritable { .. } => "set TMPDIR to a directory that you can write to, and that Docker can mount".into(),
+        ContainerError::Unwritable { .. } | ContainerError::Unreadable { .. } => "set TMPDIR to a directory that you can write to, and that Docker can mount".into(),
         ContainerError::NotForwarded => "if the project's own cluster runs, stop it with `chronik-dev down`; otherwise see the warning above, and `forwarder` in chronik.toml".into(),
         ContainerError::NotReady { service, .. } => format!("`docker compose up {service}` may show why; `chronik-dev doctor` checks whether containers reach this machine"),
         ContainerError::NotStarted(_) | ContainerError::Command { .. } => "check that Docker runs, and that your command works without the test".into(),

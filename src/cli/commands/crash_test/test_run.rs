@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use chronik_application::crash_test::{
-    ContainerService, CrashTest, CrashTestPlan, Dependency, FeedPlan, HostView, MIN_OUTAGE,
-    Observations, Round, RoundChoice, STEP_TIMEOUT, Service,
+    ContainerService, CrashTest, CrashTestPlan, Dependency, FeedPlan, HostRoute, HostView,
+    MIN_OUTAGE, Observations, Round, RoundChoice, STEP_TIMEOUT, Service,
 };
 use chronik_application::report::ApplicationReport;
 use chronik_application::round::RoundResult;
@@ -185,10 +185,14 @@ async fn start_containers(
         ));
     }
     let view = container.start_dependencies(spec).await?;
-    if view.is_isolated() {
-        printer.print_progress(
-            "your own stack is running, so the copy has no route to this machine or the internet",
-        );
+    match view.route {
+        HostRoute::Isolated(port) => printer.print_progress(format!(
+            "port {port} of your own stack is in use, so the copy has no route to this machine or the internet"
+        )),
+        HostRoute::OpenToRunningStack(port) => printer.warn(format!(
+            "warning: the private copy can reach port {port} of your own stack; if the service has an address of this machine in its code, press Ctrl-C and stop that stack first"
+        )),
+        HostRoute::Open | HostRoute::InternalNetwork => {}
     }
     Ok(Some(view))
 }

@@ -53,8 +53,8 @@ pub(super) struct ComposeProject {
     file: PathBuf,
     steps: Vec<StartStep>,
     copies: Vec<DirectoryCopy>,
-    /// The name of the user's own project.
-    original_name: String,
+    /// See [`obstacles::taken_port`].
+    pub port_of_running_stack: Option<u16>,
     /// Whether the user's commands dial ports that the project publishes.
     needs_published_ports: bool,
 }
@@ -105,34 +105,25 @@ impl ComposeProject {
             tested,
             file,
             copies,
-            original_name: files.original["name"].as_str().unwrap_or_default().into(),
+            port_of_running_stack: obstacles::taken_port(&files.original),
             needs_published_ports,
         })
     }
 
-    /// Makes all networks internal if the user's own stack is running, because an address in the code of a service could
-    /// lead to a port of that stack. Returns whether it did. An internal network publishes no port, so the caller must be
-    /// able to reach the containers at their own addresses.
-    pub(super) async fn isolate_from_running_stack(
-        &self,
-        docker: &Docker,
-    ) -> Result<bool, ContainerError> {
-        if self.needs_published_ports || self.config.forwarders().next().is_none() {
-            return Ok(false);
-        }
-        let filters = [format!("label={PROJECT_LABEL}={}", self.original_name)];
-        let stack = docker.containers(&filters).await?;
-        if !stack.iter().any(Container::publishes_ports) {
-            return Ok(false);
-        }
+    /// Whether the project works without a route to this machine, and without published ports.
+    pub(super) fn can_be_isolated(&self) -> bool {
+        !self.needs_published_ports && self.config.forwarders().next().is_some()
+    }
+
+    /// Takes the routes to this machine and the internet from all services. Call this before they start.
+    pub(super) async fn isolate(&self) -> Result<(), ContainerError> {
         let mut content = self.read_file().await?;
         private_copy::make_networks_internal(&mut content);
-        write_file(&self.file, &content.to_string()).await?;
-        Ok(true)
+        write_file(&self.file, &content.to_string()).await
     }
 
     async fn read_file(&self) -> Result<Value, ContainerError> {
-        let unreadable = |source| ContainerError::Unwritable {
+        let unreadable = |source| ContainerError::Unreadable {
             path: self.file.clone(),
             source,
         };

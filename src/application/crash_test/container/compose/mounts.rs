@@ -256,15 +256,15 @@ impl DirectoryCopy {
             format!("--volume={}:/from:ro", self.source.display()),
             format!("--volume={}:/to", self.volume),
         ];
-        let is_data = self.left_out.contains(&self.source);
-        if !is_data {
+        let is_left_out = self.left_out.contains(&self.source);
+        if !is_left_out {
             let left_out = self
                 .left_out
                 .iter()
                 .flat_map(|path| path.strip_prefix(&self.source));
             options.extend(left_out.map(|path| format!("--tmpfs=/from/{}", path.display())));
         }
-        let script = if is_data {
+        let script = if is_left_out {
             COPY_OWNER_AND_MODE
         } else {
             "cp -a /from/. /to"

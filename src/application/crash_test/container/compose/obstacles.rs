@@ -102,7 +102,7 @@ pub(super) fn check_user_commands(
         return Err(Obstacle::NamedContainer(container).of_service(service));
     }
     let tested = &command.operands[0];
-    if user_commands.name_own_project() {
+    if user_commands.select_another_project() {
         return Err(Obstacle::ChosenProject.of_service(tested));
     }
     let mut ports = user_commands.dialed_ports(original, tested);
@@ -176,19 +176,21 @@ fn gateway_names(service: &Value) -> impl Iterator<Item = &str> {
 
 /// The test cannot see an address in the code of a service, or in its configuration files.
 fn find_route_to_this_machine(service: &Value, original: &Value) -> Option<Obstacle> {
-    let taken_port = || {
-        services(original)
-            .flat_map(|(_, other)| items(&other["ports"]))
-            .filter_map(published_port)
-            .find(|port| is_port_taken(*port))
-    };
     if let Some(host) = gateway_names(service).next() {
         let host = host.to_owned();
-        return taken_port().map(|port| Obstacle::HostGateway { host, port });
+        return taken_port(original).map(|port| Obstacle::HostGateway { host, port });
     }
     let (variable, _) = variables(service).find(|(_, value)| is_this_machine(value, service))?;
     let variable = variable.to_owned();
-    taken_port().map(|port| Obstacle::HostVariable { variable, port })
+    taken_port(original).map(|port| Obstacle::HostVariable { variable, port })
+}
+
+/// A port that the user's compose files publish, and that is in use. The user's stack is then probably running.
+pub(super) fn taken_port(original: &Value) -> Option<u16> {
+    services(original)
+        .flat_map(|(_, service)| items(&service["ports"]))
+        .filter_map(published_port)
+        .find(|port| is_port_taken(*port))
 }
 
 fn publisher_of(port: u16, original: &Value) -> Option<&String> {

@@ -94,7 +94,7 @@ impl PrivateCopy<'_> {
     }
 }
 
-/// Leaves only the forwarders a route to this machine, in a network of their own.
+/// Makes each network internal. The forwarders also join a new network, through which they reach this machine.
 pub(super) fn make_networks_internal(content: &mut Value) {
     let networks = content["networks"].as_object_mut().into_iter();
     for network in networks.flat_map(Map::values_mut) {

@@ -55,7 +55,7 @@ impl UserCommands {
     }
 
     /// Whether a command chooses a compose project, instead of the private one that the test's variables name.
-    pub(super) fn name_own_project(&self) -> bool {
+    pub(super) fn select_another_project(&self) -> bool {
         self.commands.iter().any(|command| {
             let words = command.split_whitespace();
             let mut options = words
@@ -113,8 +113,10 @@ impl UserCommands {
 
 /// The name may follow a path, a quote or `$(`.
 fn is_store_client(word: &str) -> bool {
-    let mut parts = word.split(['/', '(', '\'', '"', '`']);
-    parts.any(|part| STORE_CLIENTS.contains(&part))
+    let paths = word.split(['(', '\'', '"', '`']);
+    paths
+        .filter_map(|path| path.rsplit('/').next())
+        .any(|name| STORE_CLIENTS.contains(&name))
 }
 
 /// Splits a line at the shell's operators, such as `&&` and `|`, except within quotes.
@@ -186,10 +188,10 @@ mod tests {
             )
         };
         let harmless = after_private("rm -f ids");
-        assert!(harmless.reach_private_copy() && !harmless.name_own_project());
+        assert!(harmless.reach_private_copy() && !harmless.select_another_project());
         assert!(!after_private("/usr/bin/redis-cli flushall").reach_private_copy());
         assert!(after_private("docker compose exec db \\\n psql").reach_private_copy());
-        assert!(after_private("docker compose -p shop exec db psql").name_own_project());
+        assert!(after_private("docker compose -p shop exec db psql").select_another_project());
     }
 
     #[test]

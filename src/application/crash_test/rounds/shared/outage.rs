@@ -148,16 +148,16 @@ pub(crate) async fn wait_for_reaction(
         if needs_check && harness.has_all_outputs().await? {
             outputs = Outputs::Complete;
         }
+        if failures(harness) > seen {
+            seen = failures(harness);
+            attempts.note_failure(began.elapsed());
+        }
         let has_exited = harness.instances().exits > exits;
         if has_exited && let Some(at) = attempts.middle_of_last_pause(began.elapsed()) {
             harness.note_pause_before_exit(at);
         }
         if has_exited || (allows_dead_letters && outputs == Outputs::Complete) {
             return Ok(Duration::ZERO);
-        }
-        if failures(harness) > seen {
-            seen = failures(harness);
-            attempts.note_failure(began.elapsed());
         }
         harness.pass_time(Load::Idle, ATTEMPT_WINDOW / 2).await?;
     }

@@ -220,6 +220,25 @@ fn a_service_that_creates_a_topic_with_one_replica_gets_the_option_that_lets_a_b
 }
 
 #[test]
+fn a_dead_letter_with_its_id_in_another_field_is_no_loss_and_gets_the_side_for_that_field() {
+    let user = User::new();
+    // The service rejects each tenth record, and puts it into an envelope.
+    let service = r#"$BIN consume a --group g --from-beginning --follow | while read -r value; do
+        case $value in
+            *0\}) echo "{\"id\": \"error\", \"input\": $value}" | $BIN produce dead;;
+            *) echo "$value" | $BIN produce b;;
+        esac; done"#;
+    let attempt = |side| {
+        let rule = format!("--expect=a.id -> b.id|{side}");
+        crash_test(&user, &[&rule, NO_FAULT], service)
+    };
+    let (code, first) = attempt("dead.id");
+    let hint = "write dead.input.id in the rule";
+    assert!(code == 7 && first.to_string().contains(hint), "{first}");
+    assert_passes(attempt("dead.input.id"));
+}
+
+#[test]
 fn a_dead_letter_topic_is_not_taken_for_a_field_of_the_input() {
     let rule = "--expect=a.id -> b.id|a.dlq.id";
     assert_passes(crash_test(&User::new(), &[rule, NO_FAULT], COPIES_ALL));

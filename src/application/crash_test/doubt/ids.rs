@@ -13,6 +13,8 @@ use crate::report::ApplicationReport;
 /// Long ids are suspected if fewer than one in this many inputs have an output. A column of floats stores a few long
 /// ids exactly, so the limit is not zero.
 const INPUTS_PER_OUTPUT: u64 = 4;
+/// A shorter id also occurs in the times and the ids of other records.
+pub(super) const MIN_ID_CHARS: usize = 7;
 
 /// The inputs of a rule for ids, by whether they have an output.
 pub(super) struct SortedInputs<'a> {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::ids::{SortedInputs, rules_for_ids};
+use super::ids::{MIN_ID_CHARS, SortedInputs, rules_for_ids};
 use crate::checks::matching::Occurrence;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::CrashTestError;
@@ -19,8 +19,6 @@ use crate::report::ApplicationReport;
 
 /// Each compared input costs a search of all tables.
 const COMPARED_INPUTS: usize = 5;
-/// A shorter id also occurs in the times and the ids of other rows.
-const MIN_ID_CHARS: usize = 7;
 /// A larger number is an id or an amount, and not a status or a count of attempts.
 const MAX_STATUS: u64 = 9;
 

@@ -4,6 +4,7 @@
 mod amount;
 mod ids;
 mod lease;
+mod wrong_place;
 
 use chronik_supervisor::FaultApi;
 
@@ -28,6 +29,10 @@ pub(super) async fn find_doubt(
         return Ok(Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into()));
     }
     if let Some(doubt) = explain_by_old_offsets(harness, report) {
+        return Ok(Some(doubt));
+    }
+    // If the test cannot search the outputs, the failure stands.
+    if let Ok(Some(doubt)) = wrong_place::explain_by_wrong_place(harness, report).await {
         return Ok(Some(doubt));
     }
     if round.has_fault()
@@ -128,7 +133,7 @@ async fn explain_by_guess(harness: &Harness<'_>, round: Round) -> Option<String>
     if !round.has_fault() {
         return Some("the guessed rule does not hold even without a fault, so it may be wrong; give the rule with --expect".into());
     }
-    if let Some(doubt) = explain_by_dead_letter_topic(harness) {
+    if let Some(doubt) = explain_by_dead_letter_topic(harness).await {
         return Some(doubt);
     }
     explain_by_dead_letter_table(harness).await.unwrap_or_else(|error| {
@@ -136,11 +141,20 @@ async fn explain_by_guess(harness: &Harness<'_>, round: Round) -> Option<String>
     })
 }
 
-fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
-    let topic = harness.checker().recording.late_output()?;
-    let rule = &harness.plan().options.rules[0];
+async fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
+    let recording = &harness.checker().recording;
+    let topic = recording.late_output()?;
+    let mut options = Vec::new();
+    for rule in &harness.plan().options.rules {
+        let inputs = SortedInputs::of(&Matching::new(rule, recording));
+        let inputs = [inputs.missing, inputs.arrived].concat();
+        let side = wrong_place::side_for_ids(harness, topic, &inputs).await;
+        let side = side.map_or(topic.to_owned(), |side| side.to_string());
+        options.push(format!("--expect '{rule}|{side}'"));
+    }
     Some(format!(
-        "the service has also written to {topic}, which may be its dead-letter topic; if so, use --expect '{rule}|{topic}'"
+        "the service has also written to {topic}, which may be its dead-letter topic; if so, use {}",
+        options.join(" ")
     ))
 }
 

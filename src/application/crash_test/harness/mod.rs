@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::first_start::first_start;
-pub(super) use self::guess::project_lines;
+pub(super) use self::guess::{place_in_topic, project_lines};
 use self::requested_topics::RequestedTopics;
 use super::checker::Checker;
 use super::dependency::DependencyRelay;

@@ -11,7 +11,8 @@ use std::time::Duration;
 use chronik_model::rule::{Rule, Side};
 use tokio::time::Instant;
 
-use self::places::{Place, choose_rules, place_in_topic};
+pub(crate) use self::places::place_in_topic;
+use self::places::{Place, choose_rules};
 use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::feed::numbers::from_clock;
 use crate::crash_test::feed::{Feed, Input, likely_id_field};

@@ -14,13 +14,13 @@ const QUEUE_WORDS: [&str; 2] = ["outbox", "queue"];
 
 /// A key, a field or a column, with the known ids that it has.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(crate) struct Place {
     pub side: Side,
     pub ids: BTreeSet<String>,
 }
 
 /// The key or the JSON field that has the most of `known`. The key wins a tie. `None` if there is no such id.
-pub(super) fn place_in_topic(
+pub(crate) fn place_in_topic(
     topic: &str,
     records: &[Record],
     known: &BTreeSet<String>,

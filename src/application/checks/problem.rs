@@ -70,6 +70,7 @@ pub(crate) enum Repair {
     FlushOnRevoke,
     FlushOnStop,
     SeekAfterAbort,
+    AllAcks,
     OffsetsInTransaction,
     Transactions,
     Idempotence,

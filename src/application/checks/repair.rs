@@ -27,7 +27,23 @@ pub(super) fn repair(matching: &Matching<'_>, input: Occurrence<'_>) -> Option<R
         // The finding about the producer has the cause.
         return None;
     }
+    if is_lost_without_ack(matching, input) {
+        return Some(Repair::AllAcks);
+    }
     repair_of_write(matching, input).or_else(|| repair_of_consumer(matching, input))
+}
+
+/// Whether the service writes its outputs with `acks=0`, and a broker has failed since the fetch of `input`.
+fn is_lost_without_ack(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
+    let traffic = matching.times.traffic;
+    let mut batches = traffic.batches.iter();
+    let has_no_acks =
+        batches.any(|batch| batch.acks == 0 && matching.recording.is_output(&batch.partition));
+    let fetch = matching.times.fetches(input).last();
+    let mut faults = fetch
+        .into_iter()
+        .flat_map(|fetch| matching.times.faults_after(fetch));
+    has_no_acks && faults.any(|period| matches!(period.fault, Fault::Process(..)))
 }
 
 /// The cause of a loss that follows a bad input, or a fault of a dependency.

@@ -12,6 +12,10 @@ pub(super) const SHORT_COMMIT_INTERVAL: Duration = Duration::from_millis(2500);
 pub(super) const IDLE_IN_LOOP: Duration = Duration::from_secs(15);
 /// Long enough for a client to react, or to send its next requests.
 pub(super) const MOMENT: Duration = Duration::from_millis(400);
+/// A step that has not come after this time under load may need a pause of the feed. It is above the usual flush timers.
+pub(super) const LOAD_BEFORE_PAUSE: Duration = Duration::from_secs(11);
+/// Above the usual timeouts of a poll.
+pub(super) const FEED_PAUSE: Duration = Duration::from_secs(6);
 /// A service that exits this often without a new output does not recover.
 pub(super) const MAX_EXITS: u32 = 5;
 /// The default of `--timeout`: above the 60 s between the commits of Kafka Connect.

@@ -373,6 +373,9 @@ fn advice(repair: Repair) -> &'static str {
         }
         Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
         Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
+        Repair::AllAcks => {
+            "with acks=0, the producer does not learn that a write has failed: set acks=all"
+        }
         Repair::SameKey => {
             "Kafka keeps the order only within a partition: give each output the key of its input"
         }

@@ -145,7 +145,9 @@ fn decide(
         return None;
     }
     if without_output < limits.for_finding(worst.kind) {
-        let why = format!("the service exited {exits} times without a new output");
+        let why = format!(
+            "the service exited {exits} times without a new output; if it only waits for a lock, raise --timeout"
+        );
         return is_exit_loop.then_some(RoundStatus::Failed(why));
     }
     Some(match worst.severity {

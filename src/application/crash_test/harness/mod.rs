@@ -45,7 +45,7 @@ use super::launcher::Launcher;
 use super::notes::RoundNotes;
 use super::profile::ServiceProfile;
 use super::servers::ServerWatch;
-use super::wait_limits::{MOMENT, WaitLimits};
+use super::wait_limits::{FEED_PAUSE, LOAD_BEFORE_PAUSE, MOMENT, WaitLimits};
 use super::{CrashTestPlan, LOG_MARK};
 
 /// The time between two records of the steady feed, and between two looks at the relays.
@@ -212,9 +212,32 @@ impl<'a> Harness<'a> {
         is_met: impl Fn(&Self) -> bool,
     ) -> Outcome<bool> {
         self.waiting_for.send_replace(what.into());
-        let result = self.wait(load, self.wait_limits().for_step(), is_met).await;
+        let result = self
+            .wait_with_pause(load, self.wait_limits().for_step(), is_met)
+            .await;
         self.waiting_for.send_replace(REACTION.into());
         result
+    }
+
+    /// Like [`Self::wait`], but the feed pauses once. A service may flush its batch only when a poll returns nothing.
+    pub(super) async fn wait_with_pause(
+        &mut self,
+        load: Load,
+        within: Duration,
+        is_met: impl Fn(&Self) -> bool,
+    ) -> Outcome<bool> {
+        let deadline = Instant::now() + within;
+        for (load, length) in [
+            (load, LOAD_BEFORE_PAUSE),
+            (Load::Idle, FEED_PAUSE),
+            (load, within),
+        ] {
+            let rest = deadline.saturating_duration_since(Instant::now());
+            if self.wait(load, length.min(rest), &is_met).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns whether the condition was met in time.

@@ -85,7 +85,7 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
     let waiting = Instant::now();
     harness.show_waiting_for("a commit");
     if !harness
-        .wait(Load::Steady, within, Harness::has_committed)
+        .wait_with_pause(Load::Steady, within, Harness::has_committed)
         .await?
     {
         return Ok(());

@@ -49,6 +49,8 @@ pub(super) enum Mistake {
     SkipsUntilUnhealthy,
     /// After its first kill, it exits at each start for this many seconds, as if a lock were stale. That loses nothing.
     ExitsWhileLocked(u64),
+    /// It flushes its batch only after a second without new records. That loses nothing.
+    FlushesWhenIdle,
     /// After a refused commit, it goes on writing, but commits nothing.
     StopsCommitting,
     /// It takes a transaction for committed after this many failed attempts to end it, with a second between them.

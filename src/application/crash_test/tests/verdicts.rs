@@ -181,3 +181,10 @@ async fn a_service_may_exit_again_and_again_until_the_timeout() {
         assert_eq!(results(&report), ["pass", expected]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_feed_pauses_for_a_service_that_flushes_only_when_it_is_idle() {
+    let subject = AT_LEAST_ONCE.with(Mistake::FlushesWhenIdle);
+    let report = subject.test(&["lost-offset-commit-response"]).await;
+    assert_eq!(results(&report), ["pass", "pass"]);
+}

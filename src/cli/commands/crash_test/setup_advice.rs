@@ -322,7 +322,7 @@ impl SetupAdvice<'_> {
     fn id_lines(&self) -> Vec<String> {
         let line = "first_id = 200";
         if self.mentions(&ID_WORDS) {
-            let comment = "# The store seems to reject ids of nine digits. If the id is a foreign key, the referenced table needs a few thousand rows with ids from 200 on.";
+            let comment = "# The store seems to reject ids of nine digits. If the id is a foreign key, the referenced table needs 20,000 rows with ids from 200 on.";
             return vec![comment.into(), line.into()];
         }
         vec![

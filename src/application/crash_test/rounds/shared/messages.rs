@@ -114,7 +114,7 @@ async fn hit_messages_to(
     if harness.relays()[dependency].may_miss_writes() {
         let address = harness.plan().dependencies[dependency].name();
         return Err(RoundEnd::not_tested(format!(
-            "with TLS, the test recognizes keep-alive messages to {address} only by their length, so no fault has hit a write of the same length; test without TLS"
+            "some pings or polls to {address} are encrypted or binary, so the test recognizes them only by their length, and no fault has hit a write of the same length; if the connection uses TLS, test without it"
         )));
     }
     if !has_hit || !has_hit_batch {

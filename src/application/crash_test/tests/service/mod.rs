@@ -74,6 +74,7 @@ pub(super) struct ServiceInstance {
     /// `None` if the instance must join its group.
     positions: Option<Positions>,
     batch: Vec<Fetched>,
+    fetched: Instant,
     flushed: Instant,
     /// As in Spring Kafka, the producer of dead letters starts when the first one is due.
     has_dead_letter_producer: bool,
@@ -105,6 +106,7 @@ impl ServiceInstance {
             member: None,
             positions: None,
             batch: Vec::new(),
+            fetched: Instant::now(),
             flushed: Instant::now(),
             has_dead_letter_producer: false,
             skipped: 0,
@@ -235,7 +237,8 @@ impl ServiceInstance {
         if let Ok(fetched) = timeout(FETCH_TIMEOUT, self.client.fetch(positions)).await {
             self.add_to_batch(fetched?).await?;
         }
-        if self.flushed.elapsed() >= LINGER && !self.must_exit() {
+        let is_busy = self.has(Mistake::FlushesWhenIdle) && self.fetched.elapsed().as_secs() == 0;
+        if self.flushed.elapsed() >= LINGER && !self.must_exit() && !is_busy {
             self.flush().await?;
         }
         Ok(())
@@ -301,6 +304,7 @@ impl ServiceInstance {
         let discards =
             self.has(Mistake::WritesNothing) || self.service.disk.is_broken.load(Ordering::Relaxed);
         for fetched in records {
+            self.fetched = Instant::now();
             let positions = self.positions.get_or_insert_default();
             positions.insert(fetched.partition.clone(), fetched.record.offset + 1);
             if !discards && (!fetched.is_aborted || self.has(Mistake::ReadsAbortedRecords)) {

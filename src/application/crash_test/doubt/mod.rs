@@ -40,12 +40,11 @@ pub(super) async fn find_doubt(
     {
         return Ok(Some(doubt));
     }
-    let late_topic = explain_by_late_topic(harness).filter(|_| round.has_fault());
     if harness.plan().has_guessed_rules {
-        return Ok(explain_by_guess(harness, round).await.or(late_topic));
+        return Ok(explain_by_guess(harness, round).await);
     }
     let doubt = if round.has_fault() {
-        late_topic
+        explain_by_late_topic(harness)
     } else {
         explain_by_setup(harness, report)
     };
@@ -74,8 +73,7 @@ fn explain_by_late_topic(harness: &Harness<'_>) -> Option<String> {
     let topic = harness.late_topic()?;
     let plan = harness.plan();
     let mut outputs = plan.options.rules.iter().flat_map(|rule| &rule.outputs);
-    let may_be_output =
-        plan.has_guessed_rules || outputs.any(|side| side.topic(|name| name == topic).is_some());
+    let may_be_output = outputs.any(|side| side.topic(|name| name == topic).is_some());
     may_be_output.then(|| {
         format!("the topic {topic} did not exist when the service first needed it, so a write to it may have failed; create it at the start with --topic {topic}")
     })
@@ -141,19 +139,26 @@ async fn explain_by_guess(harness: &Harness<'_>, round: Round) -> Option<String>
     })
 }
 
+/// The first dead letter may have failed, because its topic did not exist yet.
 async fn explain_by_dead_letter_topic(harness: &Harness<'_>) -> Option<String> {
     let recording = &harness.checker().recording;
-    let topic = recording.late_output()?;
-    let mut options = Vec::new();
+    let topic = recording.late_output().or(harness.late_topic())?;
+    let mut options = vec![format!("--topic {topic}")];
     for rule in &harness.plan().options.rules {
         let inputs = SortedInputs::of(&Matching::new(rule, recording));
         let inputs = [inputs.missing, inputs.arrived].concat();
-        let side = wrong_place::side_for_ids(harness, topic, &inputs).await;
-        let side = side.map_or(topic.to_owned(), |side| side.to_string());
+        let side = match wrong_place::side_for_ids(harness, topic, &inputs).await {
+            Some(side) => side.to_string(),
+            // A dead letter is usually a copy of its input.
+            None => rule
+                .input
+                .to_string()
+                .replacen(harness.plan().input_of(rule)?, topic, 1),
+        };
         options.push(format!("--expect '{rule}|{side}'"));
     }
     Some(format!(
-        "the service has also written to {topic}, which may be its dead-letter topic; if so, use {}",
+        "the service has also used {topic}, which may be its dead-letter topic; if so, use {}",
         options.join(" ")
     ))
 }

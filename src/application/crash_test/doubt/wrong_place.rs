@@ -33,15 +33,14 @@ pub(super) async fn explain_by_wrong_place(
     Ok(None)
 }
 
-/// The side of a rule for the ids of `inputs` in `topic`. It compares the key if no field has such an id.
+/// The key or the field of `topic` that has the most ids of `inputs`. `None` if none has any, or if the topic cannot be read.
 pub(super) async fn side_for_ids(
     harness: &Harness<'_>,
     topic: &str,
     inputs: &[Occurrence<'_>],
-) -> Result<Side, CrashTestError> {
-    let records = harness.environment().last_records(topic).await?;
-    let place = place_in_topic(topic, &records, &id_set(inputs));
-    Ok(place.map_or_else(|| Side::Topic(topic.into()), |place| place.side))
+) -> Option<Side> {
+    let records = harness.environment().last_records(topic).await.ok()?;
+    Some(place_in_topic(topic, &records, &id_set(inputs))?.side)
 }
 
 /// `None` unless the topic or the table of `side` has an id of `missing` in another place.

@@ -135,13 +135,13 @@ mod planted {
             }
         }
 
-        /// Whether the operation of [`FaultPlan::fail`] has been reached.
+        /// Whether the operation of [`FaultPlan::fail`] or of [`FaultPlan::die_at`] has been reached.
         #[cfg(test)]
         pub(crate) fn has_failed(&self) -> bool {
-            let matching = self.seen.lock().unwrap().matching;
-            self.plan
-                .fail
-                .is_some_and(|(_, number, _)| matching >= number)
+            let seen = self.seen.lock().unwrap();
+            let FaultPlan { fail, die_at, .. } = self.plan;
+            fail.is_some_and(|(_, number, _)| seen.matching >= number)
+                || die_at.is_some_and(|number| seen.all >= number)
         }
 
         /// Simulates the disk fault that a test has configured for this `kind` of operation on `path`: blocks for a

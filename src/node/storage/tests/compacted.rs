@@ -344,7 +344,7 @@ fn lose_power(seed: u64) -> Result<(), String> {
         drop((log, storage));
         simulate_power_loss(dir.path(), rng.random()).unwrap();
     }
-    Ok(())
+    Err("the log does not open after the last power loss".into())
 }
 
 #[test]

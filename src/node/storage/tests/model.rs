@@ -109,9 +109,14 @@ impl Pair {
         }
     }
 
-    /// Opens the log after a restart of the storage. It must contain all acknowledged steps.
+    /// Opens the log after a restart of the storage. It must contain all acknowledged steps. Leaves `self.log` as it is if
+    /// an injected fault has stopped the storage, which a background thread can cause at any moment.
     pub(super) fn reopen(&mut self, storage: &Storage) -> Result<(), String> {
-        let log = records(storage, self.n);
+        let log = match storage.open_log(group_id(self.n), LogKind::Records) {
+            Ok(log) => log,
+            Err(_) if storage.shared().disk.faults.has_failed() => return Ok(()),
+            Err(error) => return Err(format!("log {}: {error}", self.n)),
+        };
         let found = Model::of(&log);
         let acknowledged = self.acknowledged.load(Ordering::SeqCst);
         let is_expected = self.history[acknowledged..].contains(&found);

@@ -58,12 +58,22 @@ fn live(
     (runner, rng): (&mut TestRunner, &mut StdRng),
 ) -> Result<(), String> {
     for pair in &mut *pairs {
-        // The disk can fail while the log is being opened.
-        if storage.shared().queue.check_open().is_err() {
-            return Ok(());
-        }
         pair.reopen(storage)?;
     }
+    if pairs.iter().all(|pair| pair.log.is_some()) {
+        write_until_failure(storage, pairs, (runner, rng));
+    }
+    for pair in pairs {
+        pair.log = None;
+    }
+    Ok(())
+}
+
+fn write_until_failure(
+    storage: &Storage,
+    pairs: &mut [Pair],
+    (runner, rng): (&mut TestRunner, &mut StdRng),
+) {
     for _ in 0..120 {
         let n = rng.random_range(0..pairs.len());
         let step = steps().new_tree(runner).unwrap().current();
@@ -83,10 +93,6 @@ fn live(
             }
         }
     }
-    for pair in pairs {
-        pair.log = None;
-    }
-    Ok(())
 }
 
 #[test]

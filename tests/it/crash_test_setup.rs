@@ -322,6 +322,16 @@ fn a_service_that_drops_the_key_gets_the_line_for_a_rule_with_its_output_topic()
 }
 
 #[test]
+fn a_service_whose_outputs_lack_the_ids_gets_the_line_for_samples() {
+    let user = User::new();
+    let service = r#"$BIN consume a --from-beginning --follow | sed -u '/event_id/!s/.*/{"event_id": null}/' | $BIN produce b"#;
+    let attempt = || crash_test(&user, &[NO_FAULT], service);
+    write(&user, "chronik.toml", &suggested_lines(attempt()));
+    write(&user, "a.jsonl", r#"{"event_id": 5}"#);
+    assert_passes(attempt());
+}
+
+#[test]
 fn a_service_that_keeps_writing_to_its_own_input_gets_no_verdict() {
     let numbers =
         r#"i=0; while sleep 0.05; do i=$((i + 1)); echo "own-$i:"; done | $BIN produce a -K :"#;

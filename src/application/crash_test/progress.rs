@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Round;
-use crate::round::RoundResult;
+use crate::round::{RoundResult, RoundStatus};
 
 /// The first rounds say little about the later ones, so the estimate begins as if this much had taken its expected time.
 const PRIOR: Duration = Duration::from_secs(30);
@@ -32,6 +32,7 @@ impl Progress {
         let run: Vec<_> = results
             .iter()
             .filter(|result| !result.took.is_zero())
+            .filter(|result| !matches!(result.status, RoundStatus::NotApplicable(_)))
             .collect();
         let took: Duration = run.iter().map(|result| result.took).sum();
         let expected: Duration = run
@@ -53,7 +54,6 @@ impl Progress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::round::RoundStatus;
 
     fn result(name: &str, seconds: u64) -> RoundResult {
         RoundResult {

@@ -248,7 +248,8 @@ fn untested(test: &CrashTestResult) -> Vec<Finding> {
             };
             finding.detail(status.reason())
         });
-    let guess = test.guess.iter().map(|lines| {
+    // A doubt has its own advice about the rule.
+    let guess = test.guess.iter().filter(|_| test.doubt.is_none()).map(|lines| {
         let guessed = gap("the rule is a guess, and the service may also write elsewhere".into())
             .detail("if the rule is right, put these lines into chronik.toml; write `=>` instead of `->` to forbid duplicates too");
         with_lines(guessed, lines)

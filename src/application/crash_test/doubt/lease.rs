@@ -76,7 +76,7 @@ pub(super) async fn explain_by_lease(
         }
     }
     Some(format!(
-        "{}. The service may still send them after a lease or a back-off. Set --timeout to more than the longest lease or back-off of the service; an input that waits longer then gives FAIL",
+        "{}. The service may still send them after a lease or a back-off. Set --timeout to more than the longest lease or back-off of the service; an input that waits longer then gives FAIL. Each kill may take that time, so shorten the lease for the test if you can",
         evidence?
     ))
 }

@@ -13,7 +13,7 @@ use chronik_model::rule::Rule;
 use chronik_ports::holder_of;
 use regex::Regex;
 
-use super::store_rules::{is_postgres, output_in, output_in_dependency};
+use super::store_rules::{is_postgres, is_postgres_dependency, output_in, output_in_dependency};
 
 /// The deserializers of the Schema Registry say this about a record without a schema id.
 const SCHEMA_WORDS: [&str; 3] = ["magic byte", "schema id", "schema registry"];
@@ -106,10 +106,11 @@ impl SetupAdvice<'_> {
 
     pub(super) fn for_no_connection(&self) -> Vec<String> {
         let general = "let the service connect to $KAFKA_BOOTSTRAP_SERVERS or to localhost:9092";
-        vec![
-            self.for_logged_broker().unwrap_or(general.into()),
-            "if the service is still starting, raise --timeout".into(),
-        ]
+        let slow_start = "if the service is still starting, raise --timeout".into();
+        match self.for_logged_broker() {
+            Some(remedy) => vec![remedy, slow_start],
+            None => vec![slow_start, format!("otherwise {general}")],
+        }
     }
 
     pub(super) fn for_early_exit(&self) -> Vec<String> {
@@ -207,6 +208,12 @@ impl SetupAdvice<'_> {
                 line,
             ];
         }
+        if self.seen.regular_topics().next().is_some() {
+            let comment = format!(
+                "# The outputs lack the ids, so the service may need other fields. On one line, write a record that it accepts into {file}."
+            );
+            return vec![comment, line];
+        }
         vec![
             format!(
                 "# If the service needs other fields, write on one line a record that it accepts into {file}."
@@ -275,6 +282,15 @@ impl SetupAdvice<'_> {
         let has_samples = self.seen.inputs.iter().all(|input| input.has_own_samples);
         if has_samples && !topics.is_empty() {
             return vec![comment.into(), rule_for(&topics.join("|"))];
+        }
+        if self.seems_to_reject_records()
+            && self
+                .seen
+                .used_dependencies
+                .iter()
+                .any(is_postgres_dependency)
+        {
+            return vec!["# The test then finds the ids in PostgreSQL by itself.".into()];
         }
         vec![
             "# The test looks for the ids in topics, and in PostgreSQL if that is a dependency. If it does not find them, name".into(),
@@ -412,6 +428,7 @@ fn excerpt(bytes: Option<&[u8]>) -> String {
     let text = bytes.map_or("null".into(), String::from_utf8_lossy);
     match text.char_indices().nth(EXCERPT_CHARS) {
         Some((end, _)) => format!("{}...", &text[..end]),
+        None if text.is_empty() => r#""""#.into(),
         None => text.into_owned(),
     }
 }

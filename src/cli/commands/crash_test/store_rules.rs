@@ -34,6 +34,16 @@ pub(super) fn is_postgres(server: &Server) -> bool {
     )
 }
 
+pub(super) fn is_postgres_dependency(dependency: &UsedDependency) -> bool {
+    let port = dependency.address.port;
+    is_of_kind(
+        dependency.scheme.as_deref(),
+        port,
+        "postgres",
+        PostgresSettings::USUAL_PORT,
+    )
+}
+
 fn is_of_kind(scheme: Option<&str>, port: u16, kind: &str, usual_port: u16) -> bool {
     scheme.map_or(port == usual_port, |scheme| scheme.contains(kind))
 }

@@ -226,7 +226,7 @@ def hints_of_refusals(binary):
             add_file(project, f"{{services: {{billing: {{{cause}}}}}}}")
 
         while True:
-            reset = " && ".join(["docker compose exec -T db true", *resets.values()])
+            reset = " && ".join(["docker compose exec -T db true", f"{binary} topic list", *resets.values()])
             with start_crash_test(project, "fixed", "--only=no-fault", f"--reset={reset}") as test:
                 result = json.loads(test.communicate(timeout=600)[0])
             if result["data"]:

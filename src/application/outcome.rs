@@ -33,6 +33,10 @@ pub struct Topics {
     /// the rule.
     #[serde(default)]
     pub ignored_inputs: BTreeMap<Partition, Vec<Range<i64>>>,
+    /// The end of each log when `crash-test` last saw an output for every input. An earlier record without an id cannot be
+    /// the output of a later input. For example, a service may send transaction markers to its dead-letter topic.
+    #[serde(default)]
+    pub settled_ends: BTreeMap<Partition, i64>,
     /// The inputs of rules whose id is that of several events, such as "created" and "paid". Only the last event counts.
     #[serde(default)]
     pub shared_ids: BTreeSet<Side>,

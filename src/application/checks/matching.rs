@@ -66,7 +66,7 @@ pub(crate) struct Occurrences<'a> {
     pub committed: OccurrencesById<'a>,
     pub open: OccurrencesById<'a>,
     pub aborted: OccurrencesById<'a>,
-    /// The number of committed records without an id, except tombstones.
+    /// The number of committed records without an id, except tombstones and those before [`Topics::settled_ends`].
     pub unreadable: u64,
     pub lacks_records: bool,
 }
@@ -108,6 +108,7 @@ impl<'a> Occurrences<'a> {
             return;
         };
         self.lacks_records |= !log.is_complete;
+        let settled_end = topics.settled_ends.get(partition).copied().unwrap_or(0);
         for batch in &log.batches {
             let by_id = match batch.state {
                 BatchState::Committed => &mut self.committed,
@@ -128,7 +129,10 @@ impl<'a> Occurrences<'a> {
                         partition: Some(partition),
                         offset: record.offset,
                     });
-                } else if batch.state == BatchState::Committed && !record.is_tombstone {
+                } else if batch.state == BatchState::Committed
+                    && !record.is_tombstone
+                    && record.offset >= settled_end
+                {
                     self.unreadable += 1;
                 }
             }

@@ -118,6 +118,14 @@ impl Checker {
         }
     }
 
+    /// Notes that each input that has been read so far has its output.
+    pub(super) fn note_all_outputs(&mut self) {
+        let logs = self.topics.logs.iter();
+        self.topics.settled_ends = logs
+            .map(|(partition, log)| (partition.clone(), log.end))
+            .collect();
+    }
+
     /// Makes later checks ignore the records and ids that have been read so far, and the traffic before `now`.
     pub(super) fn ignore_everything_before(&mut self, now: Duration) {
         self.checked_since = now;

@@ -377,6 +377,21 @@ fn a_bad_input_may_be_skipped_or_passed_on_but_the_next_record_must_arrive() {
 }
 
 #[test]
+fn an_output_without_an_id_is_no_doubt_about_later_inputs() {
+    let with_marker = || {
+        fetched_two("in -> out|dead")
+            .acked("a")
+            .stored("dead", "x")
+            .with(|run| run.log("dead").batches[0].records[0].ids = vec![None])
+            .committed(2)
+    };
+    with_marker().finds(&[Undecided]);
+    with_marker()
+        .with(|run| run.topics.settled_ends = [(partition("dead"), 1)].into())
+        .finds(&[MissingOutput]);
+}
+
+#[test]
 fn a_crash_test_notes_an_output_of_a_rule_that_gets_no_record() {
     let first_is_dead = || {
         fetched_two("in -> out|dead")

@@ -25,7 +25,7 @@ pub(super) async fn explain_by_wrong_place(
         for side in matching.unused_outputs() {
             if let Some(remedy) = find_remedy(harness, side, &missing).await? {
                 return Ok(Some(format!(
-                    "missing ids have arrived, but not in the key or field that {side} compares; {remedy}"
+                    "missing ids have arrived, but {side} does not show them; {remedy}"
                 )));
             }
         }
@@ -59,7 +59,12 @@ async fn find_remedy(
             .then(|| "name the column with the id, or a command that prints the ids".into()));
     }
     let written = harness.checker().outputs_since(Duration::ZERO);
-    let Some(topic) = side.topic(|name| written.contains(name)) else {
+    let topic = match side {
+        // The command may be meant to list that topic, and may fail without an exit code.
+        Side::Command(_) => harness.checker().recording.late_output(),
+        _ => side.topic(|name| written.contains(name)),
+    };
+    let Some(topic) = topic else {
         return Ok(None);
     };
     let records = harness.environment().last_records(topic).await?;
@@ -74,10 +79,11 @@ fn remedy_in_topic(
 ) -> Option<String> {
     if let Some(place) = place_in_topic(topic, records, missing) {
         // A record with the id in the right place belongs to an aborted transaction.
-        let is_compared = records
-            .iter()
-            .filter_map(|record| id_of(side, topic, record))
-            .any(|id| missing.contains(&id));
+        let is_compared = !side.is_store()
+            && records
+                .iter()
+                .filter_map(|record| id_of(side, topic, record))
+                .any(|id| missing.contains(&id));
         return (!is_compared).then(|| format!("write {} in the rule instead", place.side));
     }
     let parts = records
@@ -88,7 +94,7 @@ fn remedy_in_topic(
     texts
         .any(|text| long_ids().any(|id| text.contains(id)))
         .then(|| {
-            "write exec:COMMAND in the rule instead, with a command that prints the ids".into()
+            format!("they are inside the records of {topic}, so the rule needs exec:COMMAND with a command that prints them")
         })
 }
 
@@ -101,6 +107,10 @@ mod tests {
     use super::*;
 
     fn remedy(key: &'static str, value: &'static str) -> Option<String> {
+        remedy_for(&Side::Topic("dead".into()), key, value)
+    }
+
+    fn remedy_for(side: &Side, key: &'static str, value: &'static str) -> Option<String> {
         let record = Record {
             offset: 0,
             timestamp: 0,
@@ -108,8 +118,7 @@ mod tests {
             value: Some(value.into()),
             headers: Vec::new(),
         };
-        let side = Side::Topic("dead".into());
-        remedy_in_topic(&side, "dead", &[record], &["1234567".to_owned()].into())
+        remedy_in_topic(side, "dead", &[record], &["1234567".to_owned()].into())
     }
 
     #[test]
@@ -118,6 +127,12 @@ mod tests {
         assert!(in_field.contains("dead.order.id"), "{in_field}");
         let in_text = remedy("error", r#"{"input": "{\"id\": 1234567}"}"#).unwrap();
         assert!(in_text.contains("exec:"), "{in_text}");
+    }
+
+    #[test]
+    fn a_dead_letter_that_a_command_fails_to_list_gets_the_side_for_its_topic() {
+        let remedy = remedy_for(&Side::Command("true".into()), "1234567", "{}");
+        assert_eq!(remedy.unwrap(), "write dead in the rule instead");
     }
 
     #[test]

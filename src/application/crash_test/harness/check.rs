@@ -84,6 +84,9 @@ impl Harness<'_> {
                 return Err(RoundEnd::Defect(Box::new(defect)));
             }
             if let Some(status) = status {
+                if status == RoundStatus::Passed {
+                    self.checker.note_all_outputs();
+                }
                 self.waiting_for.send_replace(REACTION.into());
                 self.activity = self.environment.activity().await?;
                 return end_with(status);

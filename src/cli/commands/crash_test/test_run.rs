@@ -100,9 +100,11 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
     let handle = cluster.connect().await?;
     let container = start_containers(printer, test_run, &spec).await?;
     let variables = service_variables();
-    let command_variables = container
+    let mut command_variables = container
         .as_ref()
         .map_or_default(HostView::command_variables);
+    // The cluster of a private compose project has another project file than the directory of the user's commands.
+    command_variables.push(environment::run_clusters_variable(&spec.name));
     let plan = plan(test_run, container, &variables).await?;
     let log = &test_run.log;
     let stdout = log

@@ -99,7 +99,9 @@ pub(super) static DEFECTS: &[KnownDefect] = &[
         behavior: "commits before the parts of a split batch are acknowledged, so a crash loses them",
         harm: WrongRecords,
         report: Some("https://issues.apache.org/jira/browse/KAFKA-19479"),
-        workaround: Some("set processing.guarantee=exactly_once_v2"),
+        workaround: Some(
+            "set processing.guarantee=exactly_once_v2, or exactly_once before release 3.0",
+        ),
         signature: signatures::commits_before_split_batch,
     },
     KnownDefect {

@@ -34,8 +34,8 @@ use crate::process::lines::Lines;
 use crate::relay::kafka::no_client_links;
 use crate::relay::kafka::recorder::SharedRecorder;
 use crate::startup::error::StartError;
-use crate::state_dir::ClusterDir;
 use crate::state_dir::user_dirs::{UserDirError, UserDirs};
+use crate::state_dir::{ClusterDir, TRAFFIC_PREFIX};
 
 /// Maximum number of connections. More clients wait in the backlog.
 const MAX_CONNECTIONS: usize = 64;
@@ -272,7 +272,7 @@ impl ControlContext {
     async fn write_traffic(&self) -> Result<String, ControlError> {
         let recorder = self.traffic()?.clone();
         let path = format!(
-            "{}/traffic-{:08x}",
+            "{}/{TRAFFIC_PREFIX}{:08x}",
             self.status.borrow().directory,
             rand::random::<u32>()
         );

@@ -18,7 +18,7 @@ use tokio::task::spawn_blocking;
 use super::user_dirs::UserDirs;
 use super::{
     CONTROL, ClusterDir, DirectoryError, FORMED, KEEP_LOGS, MANUAL_CHANGES, MARKER, NODE_LOG,
-    PROJECT, SECURITY, SPEC, create_private, io_error, link, read_identity,
+    PROJECT, SECURITY, SPEC, TRAFFIC_PREFIX, create_private, io_error, link, read_identity,
 };
 use crate::api::{ClusterName, DataLocation};
 
@@ -167,7 +167,11 @@ fn is_state_file(entry: &Path) -> bool {
         ["", ".new", ".copy", ".copy.new"].contains(&suffix)
             || suffix.trim_end_matches(char::is_numeric) == ".bad"
     });
+    let is_traffic = name
+        .strip_prefix(TRAFFIC_PREFIX)
+        .is_some_and(|id| id.len() == 8 && u32::from_str_radix(id, 16).is_ok());
     is_spec
+        || is_traffic
         || [
             FORMED,
             CONTROL,

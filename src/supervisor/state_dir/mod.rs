@@ -51,6 +51,8 @@ const CONTROL: &str = "control";
 const KEEP_LOGS: &str = "keep-logs";
 const MANUAL_CHANGES: &str = "manual-changes";
 const NODE_LOG: &str = "node.log";
+/// Begins the name of a file that passes the recorded traffic to a client. It stays if that client cancels its request.
+pub(crate) const TRAFFIC_PREFIX: &str = "traffic-";
 
 /// Why a cluster's directory cannot be used.
 #[derive(Debug, thiserror::Error)]

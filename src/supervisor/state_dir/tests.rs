@@ -159,6 +159,19 @@ fn a_cluster_name_cannot_use_a_second_data_directory_until_the_first_is_wiped() 
 }
 
 #[test]
+fn a_wipe_removes_the_traffic_that_no_client_has_read_but_no_file_of_the_user() {
+    for (file, stays) in [("traffic-0000beef", false), ("traffic-notes", true)] {
+        let root = tempfile::tempdir().unwrap();
+        let here = root.path().join("here");
+        let chosen = DataLocation::Chosen(here.clone());
+        let claimed = taken(claim(&user_dirs(root.path()), &name(), &chosen).unwrap());
+        std::fs::write(here.join(file), "").unwrap();
+        claimed.wipe().unwrap();
+        assert_eq!(here.exists(), stays, "{file}");
+    }
+}
+
+#[test]
 fn cleanup_removes_the_directory_of_an_abandoned_ephemeral_cluster() {
     let root = tempfile::tempdir().unwrap();
     let user_dirs = user_dirs(root.path());

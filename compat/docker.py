@@ -72,7 +72,8 @@ def import_image(tag, files, links=()):
 
 def image_with(tag, *programs, libraries=()):
     """An image with busybox and these programs, each from the Debian package of its name."""
-    files = [*libraries]
+    # The cache leads to libraries outside the usual directories, such as those of a newer compiler.
+    files = [*libraries, *filter(os.path.exists, ["/etc/ld.so.cache"])]
     for program in "busybox", *programs:
         need(program, program)
         files += with_libraries(shutil.which(program))

@@ -239,6 +239,35 @@ fn a_dead_letter_with_its_id_in_another_field_is_no_loss_and_gets_the_side_for_t
 }
 
 #[test]
+fn a_rule_that_does_not_fit_a_correct_service_gives_a_doubt_and_the_hint_leads_to_a_pass() {
+    let twice = "touch ids; $BIN consume a --group g --from-beginning --follow --format '{key}' | sed -u p >> ids";
+    for (wrong, hint, right) in [
+        ("a => exec:cat ids", "use `->`", "a -> exec:cat ids"),
+        (
+            "a -> exec:sort -u ids | head -100",
+            "print all ids",
+            "a -> exec:sort -u ids",
+        ),
+        (
+            "count(a) == exec:wc -l < ids",
+            "check the field",
+            "count(a) == exec:sort -u ids | wc -l",
+        ),
+    ] {
+        let attempt = |rule| {
+            let user = User::new();
+            // With these, the first round has more records than one page.
+            write(&user, "samples", &"{}\n".repeat(90));
+            let options = [&format!("--expect={rule}"), "--feed=a=samples", NO_FAULT];
+            crash_test(&user, &options, twice)
+        };
+        let (code, first) = attempt(wrong);
+        assert!(code == 7 && first.to_string().contains(hint), "{first}");
+        assert_passes(attempt(right));
+    }
+}
+
+#[test]
 fn a_dead_letter_topic_is_not_taken_for_a_field_of_the_input() {
     let rule = "--expect=a.id -> b.id|a.dlq.id";
     assert_passes(crash_test(&User::new(), &[rule, NO_FAULT], COPIES_ALL));

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::rule::Side;
+
 use crate::checks::disturbances::of_faults;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::crash_test::feed::numbers::last_number;
@@ -15,6 +17,8 @@ use crate::report::ApplicationReport;
 const INPUTS_PER_OUTPUT: u64 = 4;
 /// A shorter id also occurs in the times and the ids of other records.
 pub(super) const MIN_ID_CHARS: usize = 7;
+/// The usual limits of a query or of an HTTP API.
+const PAGE_SIZES: [usize; 6] = [100, 200, 250, 500, 1000, 10_000];
 
 /// The inputs of a rule for ids, by whether they have an output.
 pub(super) struct SortedInputs<'a> {
@@ -113,4 +117,40 @@ fn is_explained_by_fault(matching: &Matching<'_>, input: Occurrence<'_>) -> bool
         .first_commit_past(input)
         .map_or(times.traffic.now, |commit| commit.at + MOMENT);
     of_faults(times.traffic).any(|fault| fault.start <= done && fetch.at <= fault.end)
+}
+
+/// A command that reads one page of a store lacks either the newest or the oldest ids.
+pub(super) fn explain_by_page_size(report: &ApplicationReport) -> Option<String> {
+    rules_for_ids(report).find_map(|matching| {
+        let inputs = SortedInputs::of(&matching);
+        let newest = |inputs: &[Occurrence<'_>]| {
+            let numbers = inputs.iter().filter_map(|input| last_number(input.id_text));
+            numbers.max()
+        };
+        let lacks_newest = newest(&inputs.missing) > newest(&inputs.arrived);
+        matching.rule.outputs.iter().find_map(|side| {
+            let listing = matching.topics.listings.get(side)?;
+            let count = listing.ids.len();
+            let is_cut = PAGE_SIZES.contains(&count) && (lacks_newest || !listing.vanished.is_empty());
+            (is_cut && matches!(side, Side::Command(_))).then(|| {
+                format!("the command prints exactly {count} ids, so it may read only one page of its store; let it print all ids")
+            })
+        })
+    })
+}
+
+/// Without a fault, a service repeats an output only if it has fetched the input again. Otherwise it writes several
+/// outputs for one input on purpose, such as a row for each item of an order.
+pub(super) fn explain_by_several_outputs(report: &ApplicationReport) -> Option<String> {
+    rules_for_ids(report).find_map(|matching| {
+        let is_repeated = |(inputs, outputs): &(&[_], &[_])| outputs.len() > inputs.len();
+        let (inputs, outputs) = matching.pairs().find(is_repeated)?;
+        let is_fetched_once = matching.times.fetches(inputs[0]).count() == 1;
+        (matching.rule.exactly_once && is_fetched_once).then(|| {
+            format!(
+                "the service writes {} outputs for one input even without a fault; if it should, use `->` in the rule instead of `=>`",
+                outputs.len()
+            )
+        })
+    })
 }

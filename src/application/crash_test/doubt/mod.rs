@@ -28,7 +28,9 @@ pub(super) async fn find_doubt(
     if harness.instances().has_exited_before_children {
         return Ok(Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into()));
     }
-    if let Some(doubt) = explain_by_old_offsets(harness, report) {
+    let doubt =
+        explain_by_old_offsets(harness, report).or_else(|| ids::explain_by_page_size(report));
+    if let Some(doubt) = doubt {
         return Ok(Some(doubt));
     }
     // If the test cannot search the outputs, the failure stands.
@@ -50,7 +52,8 @@ pub(super) async fn find_doubt(
     };
     let doubt = doubt
         .or_else(|| ids::explain_by_chosen_ids(harness, report))
-        .or_else(|| amount::explain_by_dead_letters(report));
+        .or_else(|| amount::explain_by_dead_letters(report))
+        .or_else(|| explain_by_wrong_amount_rule(round, report));
     match doubt {
         Some(doubt) => Ok(Some(doubt)),
         None => amount::explain_by_change_without_input(harness, report).await,
@@ -84,6 +87,9 @@ fn explain_by_setup(harness: &Harness<'_>, report: &ApplicationReport) -> Option
     if report.has(FindingKind::UnexpectedOutput) {
         return Some("the service writes outputs that no input has caused, even without a fault; if it should, use `->` in the rule instead of `=>`".into());
     }
+    if let Some(doubt) = ids::explain_by_several_outputs(report) {
+        return Some(doubt);
+    }
     if report.has(FindingKind::StoppedConsumer) && has_unread_partition(harness, report) {
         return Some("the service reads only some of the partitions that the test has given its input; if the input has fewer in production, name their number with --topic NAME:NUMBER".into());
     }
@@ -94,6 +100,13 @@ fn explain_by_setup(harness: &Harness<'_>, report: &ApplicationReport) -> Option
         .or_else(|| explain_by_other_topic(report))
         .or_else(|| ids::explain_by_dropped_samples(harness, report))
         .or_else(|| ids::explain_by_long_ids(harness, report))
+}
+
+/// An amount does not show which record is wrong, so a rule that has never held may not describe the service.
+fn explain_by_wrong_amount_rule(round: Round, report: &ApplicationReport) -> Option<String> {
+    (!round.has_fault() && report.has(FindingKind::WrongAmount)).then(|| {
+        "the amount is wrong even without a fault; check the field, the sign and the store of the rule".into()
+    })
 }
 
 fn has_unread_partition(harness: &Harness<'_>, report: &ApplicationReport) -> bool {

@@ -22,7 +22,14 @@ pub(super) async fn explain_by_wrong_place(
 ) -> Result<Option<String>, CrashTestError> {
     for matching in rules_for_ids(report) {
         let missing = SortedInputs::of(&matching).missing;
-        for side in matching.unused_outputs() {
+        let late_topic = report.recording.late_output();
+        // Such a command may list the regular outputs well, and the dead letters badly.
+        let reads_late_topic = |side: &&Side| match side {
+            Side::Command(text) => late_topic.is_some_and(|topic| text.contains(topic)),
+            _ => false,
+        };
+        let commands = matching.rule.outputs.iter().filter(reads_late_topic);
+        for side in matching.unused_outputs().chain(commands) {
             if let Some(remedy) = find_remedy(harness, side, &missing).await? {
                 return Ok(Some(format!(
                     "missing ids have arrived, but {side} does not show them; {remedy}"
@@ -43,7 +50,7 @@ pub(super) async fn side_for_ids(
     Some(place_in_topic(topic, &records, &id_set(inputs))?.side)
 }
 
-/// `None` unless the topic or the table of `side` has an id of `missing` in another place.
+/// `None` unless an id of `missing` is in the table or the topic of `side`, or in a topic that `side` may mean.
 async fn find_remedy(
     harness: &Harness<'_>,
     side: &Side,
@@ -58,13 +65,12 @@ async fn find_remedy(
         return Ok((is_in_table && first.id_text.len() >= MIN_ID_CHARS)
             .then(|| "name the column with the id, or a command that prints the ids".into()));
     }
-    let written = harness.checker().outputs_since(Duration::ZERO);
-    let topic = match side {
-        // The command may be meant to list that topic, and may fail without an exit code.
-        Side::Command(_) => harness.checker().recording.late_output(),
-        _ => side.topic(|name| written.contains(name)),
-    };
-    let Some(topic) = topic else {
+    let checker = harness.checker();
+    let written = checker.outputs_since(Duration::ZERO);
+    // The name of the topic may be misspelled, or a command may fail to list it. A retry topic is no output.
+    let unnamed = checker.recording.late_output();
+    let unnamed = unnamed.filter(|topic| !checker.consumed_topics().contains(topic));
+    let Some(topic) = side.topic(|name| written.contains(name)).or(unnamed) else {
         return Ok(None);
     };
     let records = harness.environment().last_records(topic).await?;
@@ -79,12 +85,15 @@ fn remedy_in_topic(
 ) -> Option<String> {
     if let Some(place) = place_in_topic(topic, records, missing) {
         // A record with the id in the right place belongs to an aborted transaction.
-        let is_compared = !side.is_store()
+        let is_compared = side.topic(|name| name == topic).is_some()
             && records
                 .iter()
                 .filter_map(|record| id_of(side, topic, record))
                 .any(|id| missing.contains(&id));
-        return (!is_compared).then(|| format!("write {} in the rule instead", place.side));
+        return (!is_compared).then(|| match side {
+            Side::Command(_) => format!("put {}| before the command in the rule", place.side),
+            _ => format!("write {} in the rule instead", place.side),
+        });
     }
     let parts = records
         .iter()
@@ -130,9 +139,11 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_letter_that_a_command_fails_to_list_gets_the_side_for_its_topic() {
-        let remedy = remedy_for(&Side::Command("true".into()), "1234567", "{}");
-        assert_eq!(remedy.unwrap(), "write dead in the rule instead");
+    fn a_dead_letter_that_a_command_or_a_misspelled_topic_misses_gets_the_side_for_its_topic() {
+        for side in [Side::Command("true".into()), Side::Topic("daed".into())] {
+            let remedy = remedy_for(&side, "1234567", "{}");
+            assert!(remedy.unwrap().contains("dead"), "{side}");
+        }
     }
 
     #[test]

@@ -1,13 +1,14 @@
 //! The doubts about the ids and the samples that the test has fed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rule::Side;
 
 use crate::checks::disturbances::of_faults;
 use crate::checks::matching::{Matching, Occurrence};
+use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::numbers::last_number;
-use crate::crash_test::harness::Harness;
+use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::finding::FindingKind;
 use crate::report::ApplicationReport;
@@ -18,7 +19,7 @@ const INPUTS_PER_OUTPUT: u64 = 4;
 /// A shorter id also occurs in the times and the ids of other records.
 pub(super) const MIN_ID_CHARS: usize = 7;
 /// The usual limits of a query or of an HTTP API.
-const PAGE_SIZES: [usize; 6] = [100, 200, 250, 500, 1000, 10_000];
+const PAGE_SIZES: [usize; 9] = [10, 20, 50, 100, 200, 250, 500, 1000, 10_000];
 
 /// The inputs of a rule for ids, by whether they have an output.
 pub(super) struct SortedInputs<'a> {
@@ -121,6 +122,9 @@ fn is_explained_by_fault(matching: &Matching<'_>, input: Occurrence<'_>) -> bool
 
 /// A command that reads one page of a store lacks either the newest or the oldest ids.
 pub(super) fn explain_by_page_size(report: &ApplicationReport) -> Option<String> {
+    if !report.has(FindingKind::MissingOutput) {
+        return None;
+    }
     rules_for_ids(report).find_map(|matching| {
         let inputs = SortedInputs::of(&matching);
         let newest = |inputs: &[Occurrence<'_>]| {
@@ -131,26 +135,36 @@ pub(super) fn explain_by_page_size(report: &ApplicationReport) -> Option<String>
         matching.rule.outputs.iter().find_map(|side| {
             let listing = matching.topics.listings.get(side)?;
             let count = listing.ids.len();
-            let is_cut = PAGE_SIZES.contains(&count) && (lacks_newest || !listing.vanished.is_empty());
+            // The page may have a header line.
+            let is_page = PAGE_SIZES.iter().any(|size| (*size..=size + 1).contains(&count));
+            let is_cut = is_page && (lacks_newest || !listing.vanished.is_empty());
             (is_cut && matches!(side, Side::Command(_))).then(|| {
-                format!("the command prints exactly {count} ids, so it may read only one page of its store; let it print all ids")
+                format!("the command prints exactly {count} lines, so it may read only one page of its store; let it print all ids")
             })
         })
     })
 }
 
-/// Without a fault, a service repeats an output only if it has fetched the input again. Otherwise it writes several
-/// outputs for one input on purpose, such as a row for each item of an order.
-pub(super) fn explain_by_several_outputs(report: &ApplicationReport) -> Option<String> {
-    rules_for_ids(report).find_map(|matching| {
-        let is_repeated = |(inputs, outputs): &(&[_], &[_])| outputs.len() > inputs.len();
-        let (inputs, outputs) = matching.pairs().find(is_repeated)?;
-        let is_fetched_once = matching.times.fetches(inputs[0]).count() == 1;
-        (matching.rule.exactly_once && is_fetched_once).then(|| {
-            format!(
-                "the service writes {} outputs for one input even without a fault; if it should, use `->` in the rule instead of `=>`",
-                outputs.len()
-            )
+/// A service may write several outputs for one input on purpose, such as a row for each item of an order. Then all copies
+/// of a sample have the same number of outputs. Call this only in the round without a fault.
+pub(super) async fn explain_by_several_outputs(
+    harness: &mut Harness<'_>,
+) -> Outcome<Option<String>> {
+    // The first duplicate has ended the round, while the service was still at work.
+    harness.wait_for_outputs().await?;
+    harness.pass_time(Load::Idle, 2 * MOMENT).await?;
+    let report = harness.check().await?;
+    let samples = harness.feed_state().sample_count();
+    let mut rules = rules_for_ids(&report).filter(|matching| matching.rule.exactly_once);
+    Ok(rules.find_map(|matching| {
+        let mut counts = BTreeMap::<u64, BTreeSet<usize>>::new();
+        for (inputs, outputs) in matching.pairs() {
+            let sample = last_number(inputs[0].id_text)? % samples;
+            counts.entry(sample).or_default().insert(outputs.len());
+        }
+        let most = counts.values().flatten().max().filter(|most| **most > 1)?;
+        counts.values().all(|of_sample| of_sample.len() == 1).then(|| {
+            format!("the service writes {most} outputs for each copy of a sample even without a fault; if it should, use `->` in the rule instead of `=>`")
         })
-    })
+    }))
 }

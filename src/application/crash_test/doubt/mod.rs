@@ -47,6 +47,9 @@ pub(super) async fn find_doubt(
     }
     let doubt = if round.has_fault() {
         explain_by_late_topic(harness)
+    } else if report.has(FindingKind::RepeatedOutput) && !report.has(FindingKind::UnexpectedOutput)
+    {
+        ids::explain_by_several_outputs(harness).await?
     } else {
         explain_by_setup(harness, report)
     };
@@ -87,9 +90,6 @@ fn explain_by_setup(harness: &Harness<'_>, report: &ApplicationReport) -> Option
     if report.has(FindingKind::UnexpectedOutput) {
         return Some("the service writes outputs that no input has caused, even without a fault; if it should, use `->` in the rule instead of `=>`".into());
     }
-    if let Some(doubt) = ids::explain_by_several_outputs(report) {
-        return Some(doubt);
-    }
     if report.has(FindingKind::StoppedConsumer) && has_unread_partition(harness, report) {
         return Some("the service reads only some of the partitions that the test has given its input; if the input has fewer in production, name their number with --topic NAME:NUMBER".into());
     }
@@ -105,7 +105,7 @@ fn explain_by_setup(harness: &Harness<'_>, report: &ApplicationReport) -> Option
 /// An amount does not show which record is wrong, so a rule that has never held may not describe the service.
 fn explain_by_wrong_amount_rule(round: Round, report: &ApplicationReport) -> Option<String> {
     (!round.has_fault() && report.has(FindingKind::WrongAmount)).then(|| {
-        "the amount is wrong even without a fault; check the field, the sign and the store of the rule".into()
+        "the amount is wrong even without a fault; check the field, the sign and the store of the rule. If those are right, the service has the mistake".into()
     })
 }
 

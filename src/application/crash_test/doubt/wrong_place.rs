@@ -13,6 +13,7 @@ use super::ids::{MIN_ID_CHARS, SortedInputs, rules_for_ids};
 use crate::checks::matching::Occurrence;
 use crate::crash_test::error::CrashTestError;
 use crate::crash_test::harness::{Harness, place_in_topic};
+use crate::late_output::names_dead_letters;
 use crate::outcome::id_of;
 use crate::report::ApplicationReport;
 
@@ -67,14 +68,16 @@ async fn find_remedy(
     }
     let checker = harness.checker();
     let written = checker.outputs_since(Duration::ZERO);
-    // The name of the topic may be misspelled, or a command may fail to list it. A retry topic is no output.
+    // The name of the topic may be misspelled, or a command may fail to list it. A topic for logs or retries is no output.
     let unnamed = checker.recording.late_output();
-    let unnamed = unnamed.filter(|topic| !checker.consumed_topics().contains(topic));
+    let unnamed = unnamed
+        .filter(|topic| names_dead_letters(topic) && !checker.consumed_topics().contains(topic));
     let Some(topic) = side.topic(|name| written.contains(name)).or(unnamed) else {
         return Ok(None);
     };
     let records = harness.environment().last_records(topic).await?;
-    Ok(remedy_in_topic(side, topic, &records, &id_set(missing)))
+    let remedy = remedy_in_topic(side, topic, &records, &id_set(missing));
+    Ok(remedy.map(|remedy| format!("if a record in {topic} counts as handled, {remedy}")))
 }
 
 fn remedy_in_topic(
@@ -103,7 +106,7 @@ fn remedy_in_topic(
     texts
         .any(|text| long_ids().any(|id| text.contains(id)))
         .then(|| {
-            format!("they are inside the records of {topic}, so the rule needs exec:COMMAND with a command that prints them")
+            format!("write exec:COMMAND in the rule, with a command that prints the ids inside the records of {topic}")
         })
 }
 

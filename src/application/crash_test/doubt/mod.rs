@@ -28,9 +28,7 @@ pub(super) async fn find_doubt(
     if harness.instances().has_exited_before_children {
         return Ok(Some("the command has exited at SIGTERM before its child processes, and the test may have stopped those in the wrong order; start the service directly, or with `exec` as the last line of its script".into()));
     }
-    let doubt =
-        explain_by_old_offsets(harness, report).or_else(|| ids::explain_by_page_size(report));
-    if let Some(doubt) = doubt {
+    if let Some(doubt) = explain_by_old_offsets(harness, report) {
         return Ok(Some(doubt));
     }
     // If the test cannot search the outputs, the failure stands.
@@ -55,6 +53,7 @@ pub(super) async fn find_doubt(
     };
     let doubt = doubt
         .or_else(|| ids::explain_by_chosen_ids(harness, report))
+        .or_else(|| ids::explain_by_page_size(report))
         .or_else(|| amount::explain_by_dead_letters(report))
         .or_else(|| explain_by_wrong_amount_rule(round, report));
     match doubt {

@@ -65,7 +65,7 @@ pub(crate) fn default_cluster() -> String {
     variable("CHRONIK_CLUSTER").unwrap_or_else(|| String::from("dev"))
 }
 
-const PROJECT_VARIABLE: &str = "CHRONIK_PROJECT";
+pub(crate) const PROJECT_VARIABLE: &str = "CHRONIK_PROJECT";
 
 /// Whether the user has set `CHRONIK_PROJECT=none`.
 pub(crate) fn ignores_project_file() -> bool {

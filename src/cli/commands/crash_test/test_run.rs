@@ -14,7 +14,7 @@ use chronik_application::round::RoundResult;
 use chronik_application::{CommandSpec, Recording, VerdictOptions};
 use chronik_model::rule::{Rule, Side};
 use chronik_model::{ClusterSpec, without_passwords};
-use chronik_project::{Project, read_env_file};
+use chronik_project::{Project, file_of, read_env_file};
 use chronik_supervisor::traffic::Traffic;
 use chronik_supervisor::{ExitWatcher, LaunchRequest, ProcessGroup, StdoutTarget, UserCommand};
 
@@ -25,7 +25,7 @@ use super::rounds::run_rounds;
 use super::service_log::ServiceLog;
 use crate::cli::commands::run;
 use crate::cli::commands::verdict::PAGE;
-use crate::cli::context::cluster::Cluster;
+use crate::cli::context::cluster::{Cluster, user_dirs};
 use crate::cli::context::launch;
 use crate::cli::output::environment;
 use crate::cli::output::outcome::{Exit, Failure, FailureCode, termination_signals};
@@ -103,8 +103,13 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
     let mut command_variables = container
         .as_ref()
         .map_or_default(HostView::command_variables);
-    // The cluster of a private compose project has another project file than the directory of the user's commands.
-    command_variables.push(environment::run_clusters_variable(&spec.name));
+    // The project file of a private compose project is not in the directory of the user's commands.
+    if container.as_ref().is_some_and(HostView::is_private)
+        && let Some(file) = file_of(&user_dirs(), &cluster.name)
+    {
+        let path = file.display().to_string();
+        command_variables.push((environment::PROJECT_VARIABLE.into(), path));
+    }
     let plan = plan(test_run, container, &variables).await?;
     let log = &test_run.log;
     let stdout = log

@@ -9,6 +9,7 @@ import re
 import subprocess
 import tempfile
 from functools import partial
+from pathlib import Path
 from typing import NamedTuple
 
 from applications import EXAMPLES, command
@@ -65,6 +66,35 @@ MISTAKES = [
     Mistake("poison", "no-fault", "stuck-group", "orders -> invoices|dead", f"orders={CATALOG}/poison/orders.jsonl"),
     Mistake("offset-gaps", "aborted-input", "stuck-group"),
 ]
+# By the name of a mistake: a part of the cause that its explanation must name.
+CAUSES = {
+    "commit-first": "before its output was stored",
+    "auto-commit": "as auto commit does",
+    "unawaited-send": "before its output was stored",
+    "off-by-one": "did not resume at the committed offset",
+    "sqlite": "before its output was stored",
+    "no-flush": "on SIGTERM",
+    "revoke": "In a rebalance",
+    "ignored-errors": "A send to Kafka failed|While a broker was unavailable",
+    "latest": "no committed offset",
+    "at-least-once": "had not committed the input",
+    "offsets-outside": "outside its transactions",
+    "repeated-write": "stored its output a second time",
+    "dirty-read": "read_uncommitted",
+    "reorder": "stored before its retry",
+    "poison": "again and again",
+    "offset-gaps": "a gap in the offsets",
+}
+
+
+def assert_explained(binary, data, cause):
+    """The verdict names this cause, marks a step, and gives the same explanation again from its recording."""
+    explanation = data["explanation"]
+    assert re.search(cause, explanation["cause"] or ""), data["text"]
+    assert any(step["mark"] for step in explanation["steps"]), data["text"]
+    recording = Path(data["report"]).with_name("recording.msgpack")
+    again = subprocess.run([binary, "verdict", "--json", recording], capture_output=True, text=True, timeout=600)
+    assert json.loads(again.stdout)["data"]["explanation"] == explanation, again.stdout
 
 
 def service(source, folder):
@@ -83,13 +113,15 @@ def crash_test(binary, mistake, side):
     with tempfile.TemporaryDirectory(prefix="compat-") as folder:
         # The test must guess the default rule and its feed.
         options = [] if mistake.rule == DEFAULT_RULE else ["--feed", mistake.feed, "--expect", mistake.rule]
-        words = [binary, "crash-test", "--json", *options, "--"]
+        words = [binary, "crash-test", "--json", "--report", folder, *options, "--"]
         result = subprocess.run(
             [*words, *service(source, folder)], cwd=folder, capture_output=True, text=True, timeout=1200
         )
-    data = json.loads(result.stdout)["data"]
-    assert data, result.stdout + result.stderr
-    assert result.returncode == {"fixed": 0, "bug": 1}[side], data["text"]
+        data = json.loads(result.stdout)["data"]
+        assert data, result.stdout + result.stderr
+        assert result.returncode == {"fixed": 0, "bug": 1}[side], data["text"]
+        if side == "bug":
+            assert_explained(binary, data, CAUSES[mistake.name])
     if side == "bug":
         assert re.fullmatch(mistake.round, data["rounds"][-1]["round"]), data["text"]
         assert data["findings"][0]["kind"] == mistake.finding, data["text"]

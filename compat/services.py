@@ -16,13 +16,14 @@ from applications import EXAMPLES
 from registries import INSTALLED, PROGRAMS, need, once, run
 
 SINKS = EXAMPLES / "postgres"
+# The round that finds each wrong sink, its finding, and a part of its cause.
 FAILING_ROUNDS = {
-    "auto_commit": ("kill-before-write", "missing-output"),
-    "two_transactions": ("kill-before-write", "missing-output"),
-    "logs_errors": ("failed-write", "missing-output"),
-    "check_then_insert": ("frozen-instance", "repeated-output"),
-    "ignores_deadlock": ("write-error", "missing-output"),
-    "counts_again": ("kill-after-write", "wrong-amount"),
+    "auto_commit": ("kill-before-write", "missing-output", "as auto commit does"),
+    "two_transactions": ("kill-before-write", "missing-output", "first attempt did not finish"),
+    "logs_errors": ("failed-write", "missing-output", "request to the dependency failed"),
+    "check_then_insert": ("frozen-instance", "repeated-output", "Both then stored the output"),
+    "ignores_deadlock": ("write-error", "missing-output", "request to the dependency failed"),
+    "counts_again": ("kill-after-write", "wrong-amount", "processed again"),
     "counts_once": None,
     "fixed": None,
 }
@@ -102,7 +103,8 @@ def gets_its_verdict(binary, sink):
         code, data = crash_test(binary, url, [f"{sink}.py"], *options)
     if failing := FAILING_ROUNDS[sink]:
         found = code, data["rounds"][-1]["round"], data["findings"][0]["kind"]
-        assert found == (1, *failing), data["text"]
+        *expected, cause = failing
+        assert found == (1, *expected) and cause in data["explanation"]["cause"], data["text"]
     else:
         assert code == 0 and not data["partial"], data["text"]
 

@@ -37,14 +37,17 @@ type Cluster struct {
 	clientConfig map[string]string
 	supervisor   *exec.Cmd // nil if attached
 	stdin        io.Closer
+	started      time.Time
 
-	mutex     sync.Mutex
-	ownFaults []FaultID
+	mutex       sync.Mutex
+	ownFaults   []FaultID
+	lastChecks  Checks
+	lastVerdict time.Time
 }
 
 // Start returns a ready cluster, or attaches to that of an enclosing `chronik-dev run`.
 func Start(options Options) (*Cluster, error) {
-	c := &Cluster{topics: slices.Clone(options.Topics)}
+	c := &Cluster{topics: slices.Clone(options.Topics), started: time.Now()}
 	if err := c.open(options.flags()); err != nil {
 		return nil, err
 	}

@@ -42,7 +42,17 @@ type Verdict struct {
 
 // Verdict checks the traffic so far. A failed verdict is not an error.
 func (c *Cluster) Verdict(checks Checks) (verdict Verdict, err error) {
-	err = c.run(&verdict, checks.words()...)
+	if verdict, err = c.verdict(checks.words()...); err == nil {
+		c.mutex.Lock()
+		defer c.mutex.Unlock()
+		c.lastChecks = checks
+		c.lastVerdict = time.Now()
+	}
+	return verdict, err
+}
+
+func (c *Cluster) verdict(words ...string) (verdict Verdict, err error) {
+	err = c.run(&verdict, words...)
 	if _, failed := err.(*Error); failed && verdict.Verdict != "" {
 		return verdict, nil
 	}

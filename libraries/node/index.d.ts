@@ -79,6 +79,14 @@ export interface Cluster {
   reset(): Promise<void>;
   /** Checks the traffic so far, and rules such as "orders -> invoices". Returns a failed verdict, too. */
   verdict(options?: { expect?: string[]; strict?: boolean; allowUnacked?: boolean; settle?: string }): Promise<Verdict>;
+  /**
+   * Returns a text for a failed test: the faults, the nodes' warnings, and the path of a new HTML report. If the
+   * evidence cannot be collected, the text says why.
+   *
+   * `since` is the `Date.now()` at which the test began; by default, that of `start`. The report gets its own folder in
+   * `directory`, or in the system's temporary directory. It has the rules of the test's last `verdict`.
+   */
+  evidence(options?: { since?: number; directory?: string }): Promise<string>;
   /** Runs any command on this cluster and returns the `data` of its JSON output. */
   command(...words: (string | number)[]): Promise<any>;
   /** Stops the cluster and removes its data. If attached, only ends the faults that this object has injected. */

@@ -1,7 +1,9 @@
 // index.d.ts documents the calls.
 const { randomBytes } = require("node:crypto");
 const { once } = require("node:events");
-const { readFileSync } = require("node:fs");
+const { mkdirSync, mkdtempSync, readFileSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { resolve } = require("node:path");
 const { createInterface } = require("node:readline");
 const { ChronikError, Cli, data, flags, parse, rejectUnknown } = require("./cli");
 const { setUpTopics } = require("./topics");
@@ -53,6 +55,8 @@ class Cluster {
   #topics;
   #supervisor;
   #ownFaults = [];
+  #started = Date.now();
+  #lastVerdict = { at: 0, words: ["verdict"] };
 
   constructor(cli, variables, topics, supervisor) {
     this.#cli = cli;
@@ -157,7 +161,14 @@ class Cluster {
     if (allowUnacked) words.push("--allow", "unacked");
     if (settle) words.push("--settle", settle);
     const envelope = await this.#cli.run(words);
-    return envelope.data ?? data(envelope);
+    const verdict = envelope.data ?? data(envelope);
+    this.#lastVerdict = { at: Date.now(), words };
+    return verdict;
+  }
+
+  async evidence({ since = this.#started, directory = tmpdir() } = {}) {
+    const explain = (error) => `no evidence from chronik-dev: ${error.message.split("\n")[0]}`;
+    return this.#collectEvidence(since, directory).catch(explain);
   }
 
   async command(...words) {
@@ -168,6 +179,14 @@ class Cluster {
 
   close() {
     return this.attached ? this.heal() : stop(this.#supervisor);
+  }
+
+  async #collectEvidence(since, directory) {
+    mkdirSync(directory, { recursive: true });
+    const folder = mkdtempSync(resolve(directory, "chronik-report-"));
+    const words = this.#lastVerdict.at >= since ? this.#lastVerdict.words : ["verdict"];
+    const envelope = await this.#cli.run([...words, "--evidence", folder, `--since-ms=${Math.floor(since)}`]);
+    return data(envelope).text;
   }
 
   async #inject(words, options) {

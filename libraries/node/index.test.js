@@ -1,6 +1,7 @@
 const assert = require("node:assert/strict");
-const { execFileSync } = require("node:child_process");
-const { existsSync, readFileSync } = require("node:fs");
+const { execFileSync, spawnSync } = require("node:child_process");
+const { existsSync, mkdtempDisposableSync, readFileSync } = require("node:fs");
+const { tmpdir } = require("node:os");
 const { test } = require("node:test");
 const { Kafka, logLevel } = require("kafkajs");
 const { start } = require(".");
@@ -115,4 +116,17 @@ test("a container reaches the cluster", { skip }, async (t) => {
   t.after(() => cluster.close());
   const address = cluster.containerBootstrapServers;
   execFileSync("docker", ["run", "--rm", KCAT_IMAGE, "kcat", "-b", address, "-Ce", "-t", "orders"]);
+});
+
+test("the evidence has the faults and rules of one test", () => {
+  using directory = mkdtempDisposableSync(`${tmpdir()}/evidence-`);
+  const words = ["--test-reporter=spec", "tests/failing.mjs", directory.path];
+  // With that variable, the child would report to this runner.
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
+  const { stdout } = spawnSync(process.execPath, words, { cwd: __dirname, env, encoding: "utf8", timeout: 120_000 });
+  const reports = stdout.match(/\S+\/report\.html/g).map((path) => readFileSync(path, "utf8"));
+  assert.deepEqual(reports.map((report) => report.includes("invoices")), [true, false]);
+  assert.match(stdout, /no evidence from chronik-dev/);
+  assert.match(stdout, /kill node-2, still active/);
+  assert.doesNotMatch(stdout, /kill node-1/);
 });

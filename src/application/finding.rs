@@ -1,14 +1,13 @@
 //! A finding as a report shows it, with its kind and severity.
 
-use std::time::Duration;
-
+use chronik_report::Explanation;
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 /// A finding lists this many examples.
 pub(crate) const EXAMPLES: usize = 3;
 
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Finding {
     pub severity: Severity,
     pub kind: FindingKind,
@@ -16,9 +15,11 @@ pub struct Finding {
     pub subject: String,
     pub message: String,
     pub details: Vec<String>,
-    /// The times that the timeline marks.
+    /// `None` for a finding that no sequence of events explains, such as a weak setting.
+    pub explanation: Option<Explanation>,
+    /// The kinds of warning that would only repeat the cause in the explanation.
     #[serde(skip)]
-    pub marks: Vec<Duration>,
+    pub(crate) restated_by: &'static [FindingKind],
 }
 
 impl Finding {
@@ -31,7 +32,8 @@ impl Finding {
             subject: subject.to_owned(),
             message: message.into(),
             details: Vec::new(),
-            marks: Vec::new(),
+            explanation: None,
+            restated_by: &[],
         }
     }
 
@@ -57,14 +59,6 @@ impl Finding {
         self
     }
 
-    /// Appends `advice`, a suggestion for how to fix the application, to the finding's details. Does nothing for
-    /// `None`.
-    #[must_use]
-    pub fn with_advice(mut self, advice: Option<&str>) -> Self {
-        self.details.extend(advice.map(String::from));
-        self
-    }
-
     /// Adds the first three `examples` of the problem to this finding's details, and the number of the others.
     #[must_use]
     pub fn examples(mut self, examples: impl ExactSizeIterator<Item = String>) -> Self {
@@ -77,7 +71,7 @@ impl Finding {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     Error,

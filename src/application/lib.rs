@@ -3,20 +3,24 @@
 //! This crate may use `supervisor`, `report` and the crates below them.
 //!
 //! The verdict has two sources: the traffic that the relays recorded, and the topics after the run.
-//! `topics` reads them; `checks` compares the two without any I/O, and `report` has the words.
+//! `topics` reads them; `checks` compares the two without any I/O, `explanation` tells how one
+//! record came to harm, and `report` has the words.
 
 mod checks;
 mod command;
 pub mod crash_test;
+mod explanation;
 pub mod fault;
 pub mod finding;
 mod known_defects;
 mod late_output;
+mod library;
 mod outcome;
 mod postgres;
 pub mod report;
 pub mod round;
 pub mod run;
+mod service_history;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -40,6 +44,7 @@ use self::outcome::Topics;
 pub use self::postgres::{PostgresError, PostgresSettings};
 use self::round::CrashTestResult;
 use self::run::RequestedFault;
+pub use self::service_history::{LogLine, ServiceHistory};
 pub use self::topics::CheckError;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -77,6 +82,8 @@ pub struct Recording {
     pub topics: Topics,
     pub options: VerdictOptions,
     pub crash_test: Option<CrashTestResult>,
+    #[serde(default)]
+    pub service: ServiceHistory,
 }
 
 impl VerdictOptions {
@@ -137,6 +144,13 @@ impl Recording {
         }
     }
 
+    /// Whether `crash-test` doubts that its failure is the service's mistake.
+    pub(crate) fn has_doubt(&self) -> bool {
+        self.crash_test
+            .as_ref()
+            .is_some_and(|test| test.doubt.is_some())
+    }
+
     fn is_output(&self, partition: &Partition) -> bool {
         self.options
             .rules
@@ -194,7 +208,7 @@ pub async fn verdict(
             traffic,
             topics,
             options: options.clone(),
-            crash_test: None,
+            ..Recording::default()
         });
         let is_missing = |finding: &Finding| {
             finding.severity <= Severity::Unknown

@@ -37,6 +37,9 @@ pub struct Topics {
     /// the output of a later input. For example, a service may send transaction markers to its dead-letter topic.
     #[serde(default)]
     pub settled_ends: BTreeMap<Partition, i64>,
+    /// The time of that check. The inputs that a later check misses or finds twice were fed after it.
+    #[serde(default)]
+    pub settled_at: Duration,
     /// The inputs of rules whose id is that of several events, such as "created" and "paid". Only the last event counts.
     #[serde(default)]
     pub shared_ids: BTreeSet<Side>,

@@ -2,13 +2,13 @@
 //!
 //! As in Filibuster (Meiklejohn et al., SoCC 2021), a run without faults shows the steps, and each step gets each fault.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_report::Conclusion;
 use serde::{Deserialize, Serialize};
 
 use crate::crash_test::{LeftOut, Round, RoundChoice, Server};
+use crate::finding::Finding;
 use crate::known_defects::FoundDefect;
 use chronik_model::rule::Side;
 
@@ -17,8 +17,6 @@ pub struct CrashTestResult {
     pub rounds: Vec<RoundResult>,
     /// The command that repeats the worst round.
     pub repeat: String,
-    /// The last lines that the service has printed.
-    pub output: Vec<String>,
     /// The rounds that apply, but were not chosen or not reached.
     pub not_run: Vec<Round>,
     /// The rounds that the user has chosen, skipped or accepted.
@@ -41,22 +39,23 @@ pub struct CrashTestResult {
     pub second_instance: Option<String>,
     /// The lines of `chronik.toml` for the feed and the rules, if the test has guessed the rules.
     pub guess: Option<Vec<String>>,
-    /// By the port of a dependency: the times of the service's messages to it.
-    pub messages: BTreeMap<u16, Vec<Duration>>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RoundResult {
     pub round: Round,
     pub status: RoundStatus,
+    /// The time since the start of the cluster.
+    #[serde(default)]
+    pub began: Duration,
     /// Zero for a round that has not run.
     pub took: Duration,
     /// For a sweep that has not passed: the round for the one error that caused this.
     pub fault: Option<Round>,
     /// The round's last outage that ended without an exit or a dead letter.
     pub outage: Option<SurvivedOutage>,
-    /// For a round that has failed: some of the affected records, the advice, and the doubt.
-    pub details: Vec<String>,
+    /// For a round that has failed: the finding that has decided it, with its explanation.
+    pub finding: Option<Finding>,
 }
 
 /// How long the writes of a service have failed.
@@ -165,10 +164,11 @@ impl RoundResult {
         Self {
             round,
             status,
+            began: Duration::ZERO,
             took: Duration::ZERO,
             fault: None,
             outage: None,
-            details: Vec::new(),
+            finding: None,
         }
     }
 

@@ -1,13 +1,18 @@
-//! The parts that the reports of scenarios and of applications share: the conclusion, the JUnit file, and the frame of
-//! the HTML report.
+//! The parts that the reports of scenarios and of applications share: the conclusion, the explanation of a failure, the
+//! JUnit file, and the frame of the HTML report.
 //!
 //! This crate may use `model` and the crates below it. It checks nothing and does no I/O.
 
 mod axis;
 mod conclusion;
+mod diagram;
+mod explanation;
 pub mod junit;
 mod page;
+mod text_page;
 
 pub use axis::{Axis, LEFT, LETTER, RIGHT, round_step, shorten_to_fit, svg_number};
 pub use conclusion::Conclusion;
+pub use explanation::{ClientFix, Explanation, Mark, Participant, Role, Row, Step};
 pub use page::{Page, badge};
+pub use text_page::text_page;

@@ -37,7 +37,7 @@ impl Page<'_> {
                     style { (PreEscaped(STYLE)) }
                 }
                 body {
-                    header.top class=(self.conclusion.name()) {
+                    header.top {
                         p.product { "chronik-dev " (self.subject) }
                         (self.header)
                     }

@@ -40,10 +40,61 @@ async function failedScenario(page) {
   await expectReasonFirst(page, /FAIL - .*? \((.{40})/.exec(summary)[1]);
 }
 
+const HOSTILE = "</script><img src=x onerror=alert(1)>";
+
+// Commits three records, of which the first has markup in its id, and writes no output.
 async function failedApplication(page) {
-  const dropsItsInput = `"$0" topic create a; echo '{"id":1}' | "$0" produce a; "$0" consume a --group g --from-beginning --max 1`;
-  await openReport(page, ["run", "--expect", "a.id->b.id", "--", "sh", "-c", dropsItsInput, CHRONIK_BIN], 1);
-  await expectReasonFirst(page, "1 of 1 record of a.id lost");
+  const records = [HOSTILE, 2, 3].map((id) => JSON.stringify({ id })).join("\n");
+  const dropsItsInput = `"$0" topic create a --partitions 1; echo "$1" | "$0" produce a; "$0" consume a --group g --from-beginning --max 3`;
+  await openReport(page, ["run", "--expect", "a.id->b.id", "--", "sh", "-c", dropsItsInput, CHRONIK_BIN, records], 1);
+  assert.match(await page.textContent(".headline"), /^3 of 3 records of a.id lost/);
+  const { y, height } = await page.locator("#failure .explanation").boundingBox();
+  assert.ok(y + height < page.viewportSize().height, `the explanation ends at ${y + height}`);
 }
 
-runSteps([passedScenario, failedScenario, failedApplication]);
+async function hostileText(page) {
+  assert.ok((await page.textContent("#failure figcaption")).includes(HOSTILE));
+  assert.ok((await page.textContent("#timeline option")).includes(HOSTILE));
+  assert.equal(await page.locator("img").count(), 0);
+}
+
+async function visibleSeconds(page) {
+  const [from, to] = (await page.textContent("#timeline .readout")).match(/[\d.]+/g).map(Number);
+  return { from, length: to - from };
+}
+
+async function zoom(page) {
+  const chart = page.locator("svg.zoomable");
+  await chart.press("0");
+  const all = await visibleSeconds(page);
+  await chart.press("+");
+  await page.getByRole("button", { name: "Zoom in" }).press("Enter");
+  const zoomed = await visibleSeconds(page);
+  assert.ok(Math.abs(zoomed.length - all.length / 4) < 0.002, `${zoomed.length} of ${all.length} s`);
+  await chart.press("ArrowLeft");
+  assert.ok((await visibleSeconds(page)).from < zoomed.from);
+
+  await chart.press("0");
+  const box = await chart.boundingBox();
+  await page.mouse.move(box.x + box.width * 0.5, box.y + 10);
+  await page.mouse.down();
+  await page.mouse.move(box.x + box.width * 0.6, box.y + 10);
+  await page.mouse.up();
+  assert.ok((await visibleSeconds(page)).length < all.length / 5);
+}
+
+async function followAnotherRecord(page) {
+  await page.locator("svg.zoomable").press("0");
+  const all = await visibleSeconds(page);
+  await page.selectOption("#timeline select", { index: 2 });
+  assert.ok((await visibleSeconds(page)).length < all.length);
+  assert.match(await page.textContent(".followed:visible"), /fetches the record/);
+  assert.ok((await page.locator("svg.zoomable line.step").count()) > 0);
+}
+
+async function narrowScreen(page) {
+  await page.setViewportSize({ width: 400, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 400);
+}
+
+runSteps([passedScenario, failedScenario, failedApplication, hostileText, zoom, followAnotherRecord, narrowScreen]);

@@ -2,6 +2,8 @@
 
 import os
 import subprocess
+import tempfile
+import time
 import uuid
 from pathlib import Path
 
@@ -83,6 +85,8 @@ class Cluster:
         self._topics = topics
         self._supervisor = supervisor
         self._own_faults = []
+        self._started = time.time()
+        self._last_verdict = (0, [])
         self.name = cli.cluster
         self.attached = supervisor is None
         self.env = {variable["name"]: variable["value"] for variable in cli.command("env")}
@@ -184,7 +188,21 @@ class Cluster:
         words += ["--allow", "unacked"] if allow_unacked else []
         words += ["--settle", settle] if settle else []
         envelope = self._cli.run(["verdict", *words])
-        return envelope["data"] or data(envelope)
+        verdict = envelope["data"] or data(envelope)
+        self._last_verdict = (time.time(), words)
+        return verdict
+
+    def evidence(self, since=None, directory=None):
+        """Returns a text for a failed test: the faults, the nodes' warnings, and the path of a new HTML report.
+
+        `since` is the `time.time()` at which the test began; by default, that of `start`. The report gets its own
+        folder in `directory`, or in the system's temporary directory. It has the rules of the test's last `verdict`.
+        If the evidence cannot be collected, the text says why.
+        """
+        try:
+            return self._collect_evidence(since or self._started, directory)
+        except (ChronikError, OSError) as error:
+            return f"no evidence from chronik-dev: {str(error).splitlines()[0]}"
 
     def command(self, *words):
         """Runs any command on this cluster and returns the `data` of its JSON output."""
@@ -202,8 +220,21 @@ class Cluster:
     def __enter__(self):
         return self
 
-    def __exit__(self, *_):
-        self.close()
+    def __exit__(self, _type, error, _traceback):
+        try:
+            if isinstance(error, Exception):
+                error.add_note(self.evidence())
+        finally:
+            self.close()
+
+    def _collect_evidence(self, since, directory):
+        if directory:
+            os.makedirs(directory, exist_ok=True)
+        folder = tempfile.mkdtemp(prefix="chronik-report-", dir=directory)
+        checked_at, checks = self._last_verdict
+        words = ["verdict", *(checks if checked_at >= since else [])]
+        envelope = self._cli.run([*words, "--evidence", folder, f"--since-ms={int(since * 1000)}"])
+        return data(envelope)["text"]
 
     def _inject(self, *words, **options):
         return self.command(*words, *flags(options))["id"]

@@ -45,6 +45,9 @@ def test_plain_run(tmp_path, monkeypatch):
     with start(sasl=True, settings={"num.partitions": 2}) as cluster:
         with pytest.raises(ChronikError, match="no relays.*\nhint: start `run` with --faults"):
             cluster.verdict()
+        cluster.pause("2")
+        assert "pause node-2, still active" in cluster.evidence(directory=tmp_path)
+        assert len(list(tmp_path.glob("*/report.html"))) == 1
     missing = {
         "--tls": {"tls": True},
         "--schema-registry": {"schema_registry": True},

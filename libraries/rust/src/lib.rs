@@ -1,6 +1,7 @@
 //! Starts a chronik-dev cluster for a test, injects faults, and gets the verdict about its clients.
 
 mod cli;
+mod evidence;
 mod faults;
 mod topic;
 
@@ -10,10 +11,12 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Stdio};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use std::{env, fmt, fs, thread};
 
 use cli::{Cli, cannot_run, data, failure, items, parse, string};
+pub use evidence::EvidenceOptions;
+use evidence::LastVerdict;
 pub use faults::{FaultId, Requests};
 pub use serde_json::Value;
 pub use topic::Topic;
@@ -67,6 +70,8 @@ pub struct Cluster {
     /// `None` if attached.
     supervisor: Option<Supervisor>,
     own_faults: Mutex<Vec<FaultId>>,
+    started: SystemTime,
+    last_verdict: LastVerdict,
 }
 
 impl Cluster {
@@ -79,7 +84,7 @@ impl Cluster {
             data(cli.run(&["up", "--dry-run"], &options.flags())?)?;
             return Self::prepare(cli, options.topics, None);
         }
-        let name = format!("test-{:012x}", RandomState::new().hash_one(()) >> 16);
+        let name = random_name("test");
         let cli = Cli::new(name)?;
         let mut supervisor = Supervisor::spawn(&cli, &options.flags())?;
         supervisor.wait_until_ready()?;
@@ -132,11 +137,9 @@ impl Cluster {
     /// Checks the traffic so far, with the flags of `chronik-dev verdict`. A failed verdict is not
     /// an error.
     pub fn verdict(&self, flags: &[&str]) -> Result<Verdict, Error> {
-        let mut envelope = self.cli.run(&[&["verdict"], flags].concat(), &[])?;
-        match envelope["data"].take() {
-            Value::Null => Err(failure(&envelope["error"])),
-            data => Ok(Verdict { data }),
-        }
+        let verdict = self.run_verdict(flags, &[])?;
+        self.last_verdict.remember(flags);
+        Ok(verdict)
     }
 
     /// Runs any command on this cluster and returns the `data` of its JSON output.
@@ -150,6 +153,14 @@ impl Cluster {
     /// that this value has injected.
     pub fn close(self) {}
 
+    fn run_verdict(&self, flags: &[&str], more: &[String]) -> Result<Verdict, Error> {
+        let mut envelope = self.cli.run(&[&["verdict"], flags].concat(), more)?;
+        match envelope["data"].take() {
+            Value::Null => Err(failure(&envelope["error"])),
+            data => Ok(Verdict { data }),
+        }
+    }
+
     fn prepare(cli: Cli, topics: &[Topic], supervisor: Option<Supervisor>) -> Result<Self, Error> {
         let env = items(&cli.command(&["env"])?)
             .iter()
@@ -161,6 +172,8 @@ impl Cluster {
             env,
             supervisor,
             own_faults: Mutex::default(),
+            started: SystemTime::now(),
+            last_verdict: LastVerdict::default(),
         };
         cluster.set_up_topics()?;
         Ok(cluster)
@@ -171,6 +184,10 @@ impl Cluster {
             .iter()
             .try_for_each(|topic| topic.set_up(&self.cli))
     }
+}
+
+fn random_name(prefix: &str) -> String {
+    format!("{prefix}-{:012x}", RandomState::new().hash_one(()) >> 16)
 }
 
 impl Drop for Cluster {

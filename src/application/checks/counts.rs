@@ -3,7 +3,7 @@
 
 use super::matching::Matching;
 use super::non_empty;
-use super::problem::{Repair, RuleProblem};
+use super::problem::RuleProblem;
 
 /// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
 /// are none, the `--expect` rule does not require exactly-once processing, or the input is incomplete.
@@ -14,22 +14,8 @@ pub(super) fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem
     let repeated = matching
         .pairs()
         .filter(|(inputs, outputs)| outputs.len() > inputs.len());
-    let outputs = non_empty(repeated.map(|(_, outputs)| [outputs[0], outputs[outputs.len() - 1]]))?;
-    let traffic = matching.times.traffic;
-    let has_offsets_in_transactions = traffic.commits.iter().any(|commit| commit.transactional);
-    let batch = traffic
-        .batches
-        .iter()
-        .find(|batch| Some(&batch.partition) == outputs[0][0].partition);
-    let repair = match batch.map(|batch| batch.transactional) {
-        _ if !matching.topics.bad_inputs.is_empty() => Some(Repair::IdempotentWrite),
-        Some(_) if matching.rule.input.is_store() => Some(Repair::LockRows),
-        Some(true) if !has_offsets_in_transactions => Some(Repair::OffsetsInTransaction),
-        Some(false) => Some(Repair::Transactions),
-        None => Some(Repair::IdempotentWrite),
-        Some(true) => None,
-    };
-    Some(RuleProblem::Repeated { outputs, repair })
+    non_empty(repeated.map(|(_, outputs)| [outputs[0], outputs[outputs.len() - 1]]))
+        .map(RuleProblem::Repeated)
 }
 
 /// Finds output records of the application that have no valid input record. Reports the first of two problems that

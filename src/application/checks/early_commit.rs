@@ -32,9 +32,9 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
                 .iter()
                 .filter_map(|output| times.acked_batch(*output))
                 .min_by_key(|batch| batch.ended)?;
-            let early_by = acked.ended.checked_sub(commit.at)?;
-            let is_kept = is_kept_as_state(matching, inputs[0], commit.at);
-            (!is_kept).then_some((inputs[0], early_by, commit.at..acked.sent))
+            let is_early =
+                commit.at <= acked.ended && !is_kept_as_state(matching, inputs[0], commit.at);
+            is_early.then_some((inputs[0], commit.at..acked.sent))
         })
         .collect();
     let stores_inputs = times
@@ -42,12 +42,11 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .faults
         .iter()
         .filter(|period| period.fault == Fault::Application(ServiceFault::Kill))
-        .any(|kill| early.iter().any(|(.., gap)| gap.contains(&kill.began)));
-    let &(first, by, _) = early.first().filter(|_| !stores_inputs)?;
+        .any(|kill| early.iter().any(|(_, gap)| gap.contains(&kill.began)));
+    let &(first, _) = early.first().filter(|_| !stores_inputs)?;
     Some(RuleProblem::EarlyCommit {
         inputs: early.len(),
         first,
-        by,
     })
 }
 

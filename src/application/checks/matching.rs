@@ -225,9 +225,16 @@ impl<'a> Matching<'a> {
     }
 }
 
+impl Occurrence<'_> {
+    /// The beginning of the id, for a report.
+    pub(crate) fn short_id(&self) -> String {
+        self.id_text.chars().take(ID_SHOWN).collect()
+    }
+}
+
 impl fmt::Display for Occurrence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id: String = self.id_text.chars().take(ID_SHOWN).collect();
+        let id = self.short_id();
         match self.partition {
             Some(partition) => write!(f, "{partition} offset {} ({id:?})", self.offset),
             None => write!(f, "the id {id:?}"),

@@ -16,7 +16,6 @@ use chronik_supervisor::traffic::{Partition, Resumption};
 
 use super::matching::{Matching, Occurrence, RecordId};
 use super::problem::{Doubt, RuleProblem};
-use super::repair::repair;
 use super::{non_empty, waiting};
 
 /// Reports the input records for which the application wrote no output. Classifies them as lost, stuck behind a stalled
@@ -134,19 +133,25 @@ pub(super) fn losses<'a>(
         at: vanished[&inputs[0].id],
         inputs,
     });
-    let unwritten = non_empty(unwritten).map(|inputs| RuleProblem::Lost {
-        repair: repair(matching, first_fetched(matching, &inputs)),
-        inputs,
+    let unwritten = non_empty(unwritten).map(|mut inputs| {
+        let first = first_fetched(matching, &inputs);
+        inputs[..=first].rotate_right(1);
+        RuleProblem::Lost(inputs)
     });
     gone.into_iter().chain(unwritten).collect()
 }
 
-/// Of several lost inputs, the first one shows the cause best. `inputs` must be sorted by partition, and not be empty.
-fn first_fetched<'a>(matching: &Matching<'a>, inputs: &[Occurrence<'a>]) -> Occurrence<'a> {
-    inputs
-        .chunk_by(|input, next| input.partition == next.partition)
-        .map(|of_partition| of_partition[0])
-        .min_by_key(|input| matching.times.fetches(*input).next().map(|fetch| fetch.at))
+/// The index of the input that was fetched first. `inputs` must be sorted by partition, and not be empty.
+fn first_fetched(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> usize {
+    (0..inputs.len())
+        .filter(|index| *index == 0 || inputs[index - 1].partition != inputs[*index].partition)
+        .min_by_key(|index| {
+            matching
+                .times
+                .fetches(inputs[*index])
+                .next()
+                .map(|fetch| fetch.at)
+        })
         .expect("some input is lost")
 }
 

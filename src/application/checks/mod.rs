@@ -16,7 +16,6 @@ mod order;
 pub(crate) mod problem;
 mod producer;
 pub(crate) mod record_times;
-mod repair;
 mod resumption;
 mod stuck;
 mod torn_transaction;
@@ -28,6 +27,7 @@ use chronik_model::millis;
 pub(crate) use evidence::check as check_run;
 pub(crate) use lost::FirstBatchBySequence;
 use serde::Serialize;
+pub(crate) use stuck::median_interval;
 
 use self::fetches::Fetches;
 use self::matching::Matching;

@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 
 use super::matching::Matching;
-use super::problem::{Doubt, Repair, RuleProblem};
+use super::non_empty;
+use super::problem::{Doubt, RuleProblem};
 
 /// Checks that the application wrote the outputs for each key in the order of their inputs. Returns a problem if
 /// outputs are out of order, or if order cannot be judged because no key occurs twice.
@@ -38,21 +39,5 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     if compared == 0 {
         return Some(RuleProblem::Undecided(Doubt::NoRepeatedKey));
     }
-    let [overtaken, later] = wrong.first()?;
-    let has_plain_retry = matching
-        .times
-        .traffic
-        .batches
-        .iter()
-        .filter(|batch| batch.acked_offset().is_none())
-        .any(|batch| !batch.idempotent && Some(&batch.partition) == overtaken.partition);
-    let repair = if overtaken.partition == later.partition {
-        has_plain_retry.then_some(Repair::Idempotence)
-    } else {
-        Some(Repair::SameKey)
-    };
-    Some(RuleProblem::OutOfOrder {
-        outputs: wrong,
-        repair,
-    })
+    non_empty(wrong).map(RuleProblem::OutOfOrder)
 }

@@ -13,10 +13,8 @@ use super::matching::Occurrence;
 use crate::fault::RunFault;
 
 pub(crate) enum RuleProblem<'a> {
-    Lost {
-        inputs: Vec<Occurrence<'a>>,
-        repair: Option<Repair>,
-    },
+    /// The first input is the one that shows the cause best.
+    Lost(Vec<Occurrence<'a>>),
     /// A store has had the outputs of these inputs, and was first seen without one of them at this time.
     Vanished {
         inputs: Vec<Occurrence<'a>>,
@@ -39,48 +37,16 @@ pub(crate) enum RuleProblem<'a> {
     Pending(Vec<Occurrence<'a>>),
     InOpenTransaction(Vec<Occurrence<'a>>),
     /// The first and the last output of each id.
-    Repeated {
-        outputs: Vec<[Occurrence<'a>; 2]>,
-        repair: Option<Repair>,
-    },
+    Repeated(Vec<[Occurrence<'a>; 2]>),
     WithoutInput(Vec<Occurrence<'a>>),
     OfAbortedInput(Vec<Occurrence<'a>>),
     /// Each pair has the order of its inputs.
-    OutOfOrder {
-        outputs: Vec<[Occurrence<'a>; 2]>,
-        repair: Option<Repair>,
-    },
+    OutOfOrder(Vec<[Occurrence<'a>; 2]>),
     EarlyCommit {
         inputs: usize,
         first: Occurrence<'a>,
-        by: Duration,
     },
     Undecided(Doubt),
-}
-
-/// A change that the traffic supports.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Repair {
-    CorrectTheRule,
-    StartOffset,
-    CommitLast,
-    /// Like `CommitLast`, for librdkafka.
-    CommitExplicitOffsets,
-    NoAutoCommit,
-    FlushOnRevoke,
-    FlushOnStop,
-    SeekAfterAbort,
-    AllAcks,
-    OffsetsInTransaction,
-    Transactions,
-    Idempotence,
-    SameKey,
-    IdempotentWrite,
-    OneTransaction,
-    RetryWrite,
-    SkipOnlyBadRecord,
-    Outbox,
-    LockRows,
 }
 
 /// Why a rule proves nothing.
@@ -180,6 +146,19 @@ pub(crate) enum RunProblem<'a> {
     CommandInterrupted {
         code: i32,
     },
+}
+
+impl RuleProblem<'_> {
+    /// False for a risk, for a doubt, and for inputs that only wait.
+    pub(crate) fn breaks_the_rule(&self) -> bool {
+        !matches!(
+            self,
+            Self::EarlyCommit { .. }
+                | Self::Pending(_)
+                | Self::InOpenTransaction(_)
+                | Self::Undecided(_)
+        )
+    }
 }
 
 impl<'a> BatchPart<'a> {

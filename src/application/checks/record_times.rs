@@ -1,13 +1,9 @@
 //! Finds when a record was fetched, committed and acked.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Duration;
 
-use chronik_supervisor::traffic::{
-    CommittedOffset, FaultPeriod, FetchedRange, IncidentKind, Partition, SentBatch, Traffic,
-};
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch, Traffic};
 
-use super::disturbances::of_faults;
 use super::matching::Occurrence;
 
 pub(crate) struct RecordTimes<'a> {
@@ -80,41 +76,18 @@ impl<'a> RecordTimes<'a> {
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
     }
-
-    /// Returns the time of the first rebalance that the fetching client joined after `fetch`, measured from the start
-    /// of the cluster. Returns `None` if there was none, or if an injected fault came first and may have caused it.
-    pub(crate) fn rebalance_after(&self, fetch: &FetchedRange) -> Option<Duration> {
-        let join = self
-            .traffic
-            .incidents
-            .iter()
-            .filter(|incident| incident.at > fetch.at)
-            .find(|incident| {
-                incident.client == fetch.client && incident.kind == IncidentKind::Rebalance
-            })?;
-        self.faults_after(fetch)
-            .all(|period| period.began > join.at)
-            .then_some(join.at)
-    }
-
-    /// Returns the injected faults that were active at the time of `fetch` or began later.
-    pub(crate) fn faults_after(
-        &self,
-        fetch: &FetchedRange,
-    ) -> impl Iterator<Item = &'a FaultPeriod> {
-        self.traffic
-            .faults
-            .iter()
-            .zip(of_faults(self.traffic))
-            .filter(|(period, disturbance)| period.ended.is_none() || disturbance.end >= fetch.at)
-            .map(|(period, _)| period)
-    }
 }
 
-/// Whether the client has aborted the transaction with this commit. The traffic does not link a commit to its producer,
-/// so the next end of any transaction counts.
+/// Whether the transaction with this commit has ended without success. The traffic does not link a commit to its producer,
+/// so the next end of any transaction counts, with its retries.
 fn is_aborted(commit: &CommittedOffset, traffic: &Traffic) -> bool {
     let ends = &traffic.transaction_ends;
-    let next = ends.partition_point(|end| end.sent < commit.at);
-    commit.transactional && ends.get(next).is_some_and(|end| !end.is_commit)
+    let later = &ends[ends.partition_point(|end| end.sent < commit.at)..];
+    commit.transactional
+        && later.first().is_some_and(|first| {
+            let mut attempts = later
+                .iter()
+                .take_while(|end| end.is_commit && end.producer == first.producer);
+            !attempts.any(|end| end.is_acked)
+        })
 }

@@ -186,7 +186,7 @@ pub(super) fn rebalance_loop(traffic: &Traffic, partition: &Partition) -> Option
         .then_some(joins.len())
 }
 
-pub(super) fn median_interval(times: &[Duration]) -> Duration {
+pub(crate) fn median_interval(times: &[Duration]) -> Duration {
     let mut intervals: Vec<_> = times
         .windows(2)
         .map(|pair| pair[1].saturating_sub(pair[0]))

@@ -73,7 +73,7 @@ impl Checker {
             traffic,
             topics: self.topics.clone(),
             options,
-            crash_test: None,
+            ..Recording::default()
         });
         let early = FindingKind::EarlyCommit;
         self.has_seen_early_commit |= report.has(early) && !self.options.allowed.contains(&early);
@@ -120,6 +120,7 @@ impl Checker {
 
     /// Notes that each input that has been read so far has its output.
     pub(super) fn note_all_outputs(&mut self) {
+        self.topics.settled_at = self.recording.traffic.now;
         let logs = self.topics.logs.iter();
         self.topics.settled_ends = logs
             .map(|(partition, log)| (partition.clone(), log.end))

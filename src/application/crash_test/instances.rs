@@ -7,12 +7,16 @@ use std::process::ExitStatus;
 
 use chronik_supervisor::GRACE_PERIOD;
 use nix::sys::signal::Signal;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::launcher::Process;
+use crate::service_history::InstanceLife;
 
-#[derive(Default)]
 pub(super) struct Instances {
+    /// The times in `lives` count from here.
+    cluster_started: Instant,
+    /// All instances so far, in the order of their starts.
+    lives: Vec<InstanceLife>,
     /// The oldest first. Empty while the service is to stay down.
     running: Vec<Instance>,
     /// How often an instance has exited without being killed.
@@ -45,6 +49,22 @@ pub(super) struct ExitedInstance {
 }
 
 impl Instances {
+    pub(super) fn new(cluster_started: Instant) -> Self {
+        Self {
+            cluster_started,
+            lives: Vec::new(),
+            running: Vec::new(),
+            exits: 0,
+            has_newest_exited: false,
+            has_exited_before_children: false,
+            may_have_killed_children: false,
+        }
+    }
+
+    pub(super) fn lives(&self) -> &[InstanceLife] {
+        &self.lives
+    }
+
     pub(super) fn count(&self) -> usize {
         self.running.len()
     }
@@ -61,10 +81,11 @@ impl Instances {
     }
 
     /// Adds the instance that has been started with [`Self::next_number`].
-    pub(super) fn add(&mut self, process: Box<dyn Process>) {
+    pub(super) fn add(&mut self, process: Box<dyn Process>, life: InstanceLife) {
+        self.lives.push(life);
         self.running.push(Instance {
             process,
-            number: self.next_number(),
+            number: life.number,
             members: BTreeSet::new(),
         });
         self.has_newest_exited = false;
@@ -101,8 +122,9 @@ impl Instances {
 
     pub(super) async fn kill_all(&mut self) -> io::Result<()> {
         self.signal_all(Signal::SIGKILL).await?;
-        for mut instance in self.running.drain(..) {
+        for mut instance in std::mem::take(&mut self.running) {
             instance.process.wait().await?;
+            self.note_end(instance.number);
             self.has_exited_before_children |= instance.process.has_exited_before_children();
         }
         Ok(())
@@ -113,8 +135,11 @@ impl Instances {
         for index in (0..self.running.len()).rev() {
             if let Some(status) = self.running[index].process.try_wait().await? {
                 let Instance {
-                    process, members, ..
+                    process,
+                    number,
+                    members,
                 } = self.running.remove(index);
+                self.note_end(number);
                 self.has_exited_before_children |= process.has_exited_before_children();
                 self.may_have_killed_children |= process.may_have_killed_children();
                 self.exits += 1;
@@ -129,6 +154,12 @@ impl Instances {
             }
         }
         Ok(None)
+    }
+
+    fn note_end(&mut self, number: u32) {
+        if let Some(life) = self.lives.iter_mut().rfind(|life| life.number == number) {
+            life.ended = Some(self.cluster_started.elapsed());
+        }
     }
 
     pub(super) fn has_member(&self, member: &str) -> bool {

@@ -47,8 +47,8 @@ pub use self::container::{
     ComposeFiles, ContainerCommand, ContainerError, ContainerService, HostRoute, HostView,
     NotReadyReason, Obstacle, UserCommands,
 };
+use self::dependency::RelayListener;
 pub use self::dependency::{Dependency, DependencyError};
-use self::dependency::{DependencyRelay, RelayListener};
 use self::doubt::find_doubt;
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd};
@@ -63,6 +63,7 @@ use self::round_run::run_round;
 pub use self::rounds::Round;
 pub use self::servers::{KAFKA_PORTS, Server, USUAL_PORTS};
 pub use self::wait_limits::{MIN_OUTAGE, STEP_TIMEOUT};
+use crate::finding::{Finding, Severity};
 use crate::late_output::regular_outputs;
 use crate::report::ApplicationReport;
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
@@ -248,9 +249,9 @@ impl<'a> CrashTest<'a> {
     async fn run_and_judge(&mut self, round: Round) -> Result<RoundResult, CrashTestError> {
         let began = Instant::now();
         let mut status = into_status(run_round(&mut self.harness, round).await)?;
-        let mut details = Vec::new();
+        let mut finding = None;
         if status.ends_the_test() {
-            details = self.examine_failure(round, &mut status).await?;
+            finding = self.examine_failure(round, &mut status).await?;
             self.is_over = true;
             if self.result.choice.keep_going && round.has_fault() {
                 let has_recovered =
@@ -260,30 +261,42 @@ impl<'a> CrashTest<'a> {
         }
         let notes = self.harness.end_round();
         let mut result = RoundResult {
-            details,
-            ..notes.result(round, status, began.elapsed())
+            began: began - self.harness.cluster_started(),
+            took: began.elapsed(),
+            finding,
+            ..RoundResult::new(round, status)
         };
+        notes.add_to(&mut result);
         self.merge_notes(notes, &mut result);
         Ok(result)
     }
 
     /// Turns a failure into UNKNOWN if there is a doubt, and keeps it for the report. Returns its
-    /// [details](RoundResult::details).
+    /// [finding](RoundResult::finding).
     async fn examine_failure(
         &mut self,
         round: Round,
         status: &mut RoundStatus,
-    ) -> Result<Vec<String>, CrashTestError> {
-        let report = ApplicationReport::new(self.harness.checker().recording.clone());
+    ) -> Result<Option<Finding>, CrashTestError> {
+        let mut report = ApplicationReport::new(self.harness.recording_with_history());
         let doubt = default_if_round_ended(find_doubt(&mut self.harness, round, &report).await)?;
+        let message = |report: &ApplicationReport| Some(report.findings.first()?.message.clone());
         if doubt.is_some() {
-            *status = RoundStatus::Undecided(status.reason().to_owned());
+            let is_about_finding = message(&report).as_deref() == Some(status.reason());
+            report.recording.crash_test = Some(CrashTestResult {
+                doubt: doubt.clone(),
+                ..CrashTestResult::default()
+            });
+            // With a doubt, the finding no longer calls its records lost.
+            report = ApplicationReport::new(report.recording);
+            let reason = message(&report).filter(|_| is_about_finding);
+            *status = RoundStatus::Undecided(reason.unwrap_or_else(|| status.reason().to_owned()));
         }
-        let mut details = report
-            .findings
-            .first()
-            .map_or_default(|worst| worst.details.clone());
-        details.extend(doubt.clone());
+        let mut finding = report.findings.into_iter().next();
+        finding.take_if(|finding| finding.severity > Severity::Unknown);
+        if let Some(finding) = &mut finding {
+            finding.details.extend(doubt.clone());
+        }
         let conclusion = status.conclusion();
         if self
             .failure
@@ -296,7 +309,7 @@ impl<'a> CrashTest<'a> {
                 recording: report.recording,
             });
         }
-        Ok(details)
+        Ok(finding)
     }
 
     /// Adds the notes of a round to the result of the test. The defect of a library can be a known failure, too.
@@ -361,20 +374,19 @@ impl<'a> CrashTest<'a> {
     fn recording_with(&self, mut result: CrashTestResult) -> Recording {
         let harness = &self.harness;
         let recording = match &self.failure {
-            Some(failure) => &failure.recording,
-            None => &harness.checker().recording,
+            Some(failure) => failure.recording.clone(),
+            None => harness.recording_with_history(),
         };
         let facts = ServiceFacts::of(harness);
         result.not_run = remaining(&result.rounds)
             .filter(|round| facts.obstacle(*round).is_none())
             .collect();
-        result.messages = message_times(harness, recording.traffic.now);
         result.servers.clone_from(&harness.server_watch().servers);
         let plan = harness.plan();
         result.guess = plan.has_guessed_rules.then(|| project_lines(plan));
         Recording {
             crash_test: Some(result),
-            ..recording.clone()
+            ..recording
         }
     }
 }
@@ -419,22 +431,4 @@ fn into_status(outcome: Outcome) -> Result<RoundStatus, CrashTestError> {
         Err(RoundEnd::Defect(defect)) => Ok(RoundStatus::Failed(defect.message)),
         Err(RoundEnd::Error(error)) => Err(*error),
     }
-}
-
-/// See [`CrashTestResult::messages`].
-fn message_times(harness: &Harness<'_>, last_check: Duration) -> BTreeMap<u16, Vec<Duration>> {
-    let times = |relay: &DependencyRelay| {
-        relay
-            .message_times()
-            .into_iter()
-            .map(|at| at - harness.cluster_started())
-            .filter(|at| *at <= last_check)
-            .collect()
-    };
-    let ports = harness
-        .plan()
-        .dependencies
-        .iter()
-        .map(|dependency| dependency.port);
-    ports.zip(harness.relays().iter().map(times)).collect()
 }

@@ -45,22 +45,21 @@ impl RoundNotes {
         }
     }
 
-    /// Combines the status that a round has returned with the defects that it has met.
-    pub(super) fn result(&self, round: Round, status: RoundStatus, took: Duration) -> RoundResult {
-        let mut result = RoundResult {
-            round,
-            fault: self.last_hit_error.filter(|_| status.ends_the_test()),
-            status,
-            took,
-            outage: self.outage,
-            details: Vec::new(),
-        };
+    /// Adds the notes to the result of their round. A defect that the round has met may make the result worse.
+    pub(super) fn add_to(&self, result: &mut RoundResult) {
+        result.fault = self
+            .last_hit_error
+            .filter(|_| result.status.ends_the_test());
+        result.outage = self.outage;
         if let Some(defect) = &self.worst_defect {
-            result.status = result.status.or_worse(defect.status.clone());
+            result.status = result.status.clone().or_worse(defect.status.clone());
             if result.status == defect.status {
                 result.fault = defect.error;
             }
         }
-        result
+        let reason = result.status.reason();
+        if let Some(defect) = self.defects.iter().find(|defect| defect.message == reason) {
+            result.finding = Some(defect.finding());
+        }
     }
 }

@@ -4,20 +4,22 @@
 //! causes. [`table`] lists the defects, and [`signatures`] has the sequences.
 
 mod client_traffic;
-mod library;
 mod signatures;
 mod table;
 
 use std::time::Duration;
 
+use chronik_report::Explanation;
 use serde::{Deserialize, Serialize};
 
 use self::client_traffic::ClientTraffic;
-use self::library::{ClientLibrary, Library, Release};
 use self::signatures::SignatureMatch;
 use self::table::DEFECTS;
 use crate::Recording;
+use crate::explanation;
 use crate::finding::{Finding, FindingKind, Severity};
+use crate::library::{ClientLibrary, Library, Release};
+use crate::report::ApplicationReport;
 use crate::round::RoundStatus;
 
 /// A row of the table.
@@ -55,8 +57,10 @@ pub(crate) struct FoundDefect {
     pub client_id: String,
     /// Names the library, its release and the defect.
     pub message: String,
-    /// What the traffic shows, the bug report, and the remedies.
+    /// The address of the bug report, if there is one.
     pub details: Vec<String>,
+    /// It has no steps until [`Self::explain`] is called.
+    pub explanation: Explanation,
     pub harm: Harm,
     /// False only for a stall that no release repairs.
     pub is_error: bool,
@@ -79,7 +83,7 @@ pub(crate) fn find(recording: &Recording, findings: &[Finding]) -> Vec<FoundDefe
         };
         for defect in DEFECTS.iter().filter(|defect| defect.may_affect(library)) {
             let matched = (defect.signature)(&own);
-            found.extend(matched.map(|matched| defect.describe(&client.id, library, matched)));
+            found.extend(matched.map(|matched| defect.describe(&client.id, library, &matched)));
         }
     }
     found
@@ -98,19 +102,28 @@ impl KnownDefect {
         &self,
         client_id: &str,
         library: ClientLibrary,
-        matched: SignatureMatch,
+        matched: &SignatureMatch,
     ) -> FoundDefect {
-        let mut details = vec![matched.text];
-        details.extend(self.report.map(|url| format!("the bug report: {url}")));
-        details.push(match self.repaired_in {
-            Some(release) => format!("upgrade the library: release {release} repairs this"),
-            None => "we know of no release that repairs this".into(),
-        });
-        details.extend(self.workaround.map(String::from));
+        let remedy = match self.repaired_in {
+            Some(release) => format!("Upgrade the library: release {release} repairs this."),
+            None => "We know of no release that repairs this.".into(),
+        };
+        let workaround = self
+            .workaround
+            .map_or_default(|text| format!(" As a workaround, {text}."));
+        let explanation = Explanation {
+            cause: Some(format!(
+                "The defect is in {library}, and not in your code: {}.",
+                matched.text
+            )),
+            fix: Some(remedy + &workaround),
+            ..Explanation::default()
+        };
         FoundDefect {
             client_id: client_id.to_owned(),
             message: format!("a known defect of {library}: it {}", self.behavior),
-            details,
+            details: Vec::from_iter(self.report.map(|url| format!("the bug report: {url}"))),
+            explanation,
             harm: self.harm,
             is_error: self.harm != Harm::Stall || self.repaired_in.is_some(),
             at: matched.at,
@@ -119,6 +132,21 @@ impl KnownDefect {
 }
 
 impl FoundDefect {
+    /// Adds the steps of a record that the defect has harmed, or else the events around its start. `report` is the check in
+    /// which the defect was found.
+    pub(crate) fn explain(&mut self, report: &ApplicationReport) {
+        let harmed = report
+            .findings
+            .iter()
+            .filter(|finding| finding.severity == Severity::Error)
+            .find_map(|finding| finding.explanation.as_ref());
+        self.explanation.record = harmed.and_then(|harmed| harmed.record.clone());
+        self.explanation.steps = match harmed {
+            Some(harmed) => harmed.steps.clone(),
+            None => explanation::steps_around(&report.recording, self.at),
+        };
+    }
+
     /// The status of a round that has met this defect, and nothing worse.
     pub(crate) fn status(&self) -> RoundStatus {
         if self.is_error {
@@ -136,7 +164,7 @@ impl FoundDefect {
                 Severity::Warning
             },
             details: self.details.clone(),
-            marks: vec![self.at],
+            explanation: Some(self.explanation.clone()),
             ..Finding::new(FindingKind::LibraryDefect, &self.client_id, &self.message)
         }
     }

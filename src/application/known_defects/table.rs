@@ -1,11 +1,11 @@
 //! The known defects of client libraries. `compat/run client-faults` tests the releases that they name.
 
 use super::Harm::{CrashLoop, Exit, Stall, WrongRecords};
-use super::library::Library::{
+use super::{KnownDefect, signatures};
+use crate::library::Library::{
     Aiokafka, KafkaJs, KafkaPython, KafkaStreams, Librdkafka, Platformatic, Sarama,
 };
-use super::library::Release;
-use super::{KnownDefect, signatures};
+use crate::library::Release;
 
 const FIRST: Release = Release(0, 0, 0);
 

@@ -4,13 +4,9 @@ use chronik_client::ErrorCode;
 use chronik_model::Refusal;
 use chronik_supervisor::traffic::{BatchResult, FetchedRange, Resumption, Traffic};
 
-use super::STUCK_ADVICE;
 use super::format::{describe_time, format_count, format_seconds};
 use crate::checks::problem::{BatchPart, ClientProblem, Gap, RunProblem, Stall, StoredTwice};
 use crate::finding::{Finding, FindingKind, Severity};
-
-const TORN_CAUSE: &str = "a known cause: an EndTxn request arrives after its own retry, and ends the next transaction (KAFKA-17754)";
-const TORN_ADVICE: &str = "to prevent that, the client and the brokers both need KIP-890, as in Apache Kafka 4.0 and its Java client";
 
 pub(super) struct ClientFindings<'a> {
     pub traffic: &'a Traffic,
@@ -28,7 +24,6 @@ impl ClientFindings<'_> {
                     "sent, not stored, and not sent again",
                     &parts,
                 )
-                .detail("check the result of each send, and flush before the exit")
                 .detail("if the application reports failures to its caller, use --allow unacked"),
             ClientProblem::MayBeRetried(parts) => self.batches(
                 FindingKind::Undecided,
@@ -81,7 +76,7 @@ impl ClientFindings<'_> {
             }
             ClientProblem::SkippedOffsets(gaps) => self.skipped(&gaps),
             ClientProblem::SkippedAfterManualChange(gaps) => self.skipped_after_change(&gaps),
-            ClientProblem::IgnoredOffsetFetchError(jumps) => self.ignored_error(&jumps),
+            ClientProblem::IgnoredOffsetFetchError(jumps) => self.jumps(&jumps),
             ClientProblem::JumpedAtResumption(jumps) => self.possible_seek(&jumps),
             ClientProblem::Stuck(stalls) => self.stuck(&stalls),
             ClientProblem::NotChecked { topic } => self.finding(
@@ -97,8 +92,12 @@ impl ClientFindings<'_> {
 
     fn batches(&self, kind: FindingKind, what: &str, parts: &[BatchPart<'_>]) -> Finding {
         let records = format_count(parts.iter().map(|part| part.records).sum(), "record");
-        self.finding(kind, format!("{records} {what}"))
-            .examples(parts.iter().map(|part| self.attempt(*part)))
+        let finding = self.finding(kind, format!("{records} {what}"));
+        if finding.severity == Severity::Error {
+            // Its explanation has the example.
+            return finding;
+        }
+        finding.examples(parts.iter().map(|part| self.attempt(*part)))
     }
 
     fn attempt(&self, BatchPart { batch, records }: BatchPart<'_>) -> String {
@@ -126,16 +125,11 @@ impl ClientFindings<'_> {
             "acknowledged with acks=all, and then lost by the cluster",
             parts,
         )
-        .detail(
-            "check the replication factor, min.insync.replicas and unclean.leader.election.enable",
-        )
     }
 
     fn reused_sequence(&self, parts: &[BatchPart<'_>]) -> Finding {
         let what = "acknowledged, but dropped as a repeated sequence number";
-        self.batches(FindingKind::Lost, what, parts).detail(
-            "the client gave these records the sequence number of an earlier send: wait for the result of each send before you start the next",
-        )
+        self.batches(FindingKind::Lost, what, parts)
     }
 
     fn deleted(&self, kind: FindingKind, risk: &str, parts: &[BatchPart<'_>]) -> Finding {
@@ -152,8 +146,6 @@ impl ClientFindings<'_> {
             &format!("{what} by the cluster"),
             parts,
         )
-        .detail(TORN_CAUSE)
-        .detail(TORN_ADVICE)
     }
 
     fn duplicates(&self, all: &[StoredTwice<'_>]) -> Finding {
@@ -211,12 +203,6 @@ impl ClientFindings<'_> {
         self.finding(FindingKind::NotTested, message)
     }
 
-    fn ignored_error(&self, jumps: &[&Resumption]) -> Finding {
-        self.jumps(jumps).detail(
-            "the client treated a failed OffsetFetch as if the group had no offsets; it must repeat that request",
-        )
-    }
-
     fn possible_seek(&self, jumps: &[&Resumption]) -> Finding {
         Finding {
             severity: Severity::Warning,
@@ -251,7 +237,6 @@ impl ClientFindings<'_> {
         let message = "the consumer is alive and has lag, but commits no progress";
         self.finding(FindingKind::StuckGroup, message)
             .examples(examples)
-            .detail(STUCK_ADVICE)
     }
 }
 

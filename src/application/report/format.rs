@@ -105,6 +105,11 @@ fn ordinal(number: u32) -> String {
     format!("{number}{suffix}")
 }
 
+/// Formats a sum without the rounding errors that fractions leave in its last digits.
+pub(crate) fn format_amount(sum: f64) -> String {
+    ((sum * 1e6).round() / 1e6 + 0.0).to_string()
+}
+
 /// Formats a number with thousands separators: `12,403`.
 pub(crate) fn format_thousands(number: u64) -> String {
     indicatif::HumanCount(number).to_string()

@@ -1,357 +1,230 @@
-//! The web page about the user's application: its findings, and its timeline below the cluster's.
+//! The web page about the user's application. It opens with the explanation of the failure.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
-use chronik_client::ErrorCode;
 use chronik_model::Micros;
-use chronik_report::{Axis, LEFT, Page, RIGHT, badge, shorten_to_fit, svg_number};
-use chronik_supervisor::traffic::{FaultPeriod, IncidentKind, Traffic};
-use maud::{Markup, html};
+use chronik_report::{Explanation, Page, Step, badge};
+use maud::{Markup, PreEscaped, html};
 
-use crate::Recording;
-use crate::finding::Severity;
-use crate::report::format::{fault_clause, format_seconds, format_thousands};
-use crate::report::{ApplicationReport, NOT_VISIBLE, Section};
+use super::format::{format_count, format_seconds};
+use super::timeline::{Timeline, describe_fault_period};
+use super::{ApplicationReport, NOT_VISIBLE, Section};
+use crate::checks::check_rule;
+use crate::checks::matching::Matching;
+use crate::explanation;
+use crate::finding::{Finding, Severity};
 
-/// The width of one column of a chart, in units of the `viewBox`.
-const COLUMN: f64 = 4.0;
-/// Heights: the name of a part, a row of faults or marks, and a chart.
-const HEADING: f64 = 28.0;
-const ROW: f64 = 20.0;
-const CHART: f64 = 56.0;
-/// The timeline shows this many clients, those with the most records.
-const CLIENTS: usize = 12;
+const SCRIPT: &str = include_str!("timeline.js");
+/// The page shows this many of the last lines of the service's log.
+const MAX_LOG_LINES: usize = 1000;
+/// The timeline can follow at most this many records.
+const MAX_RECORDS: usize = 2000;
+/// Each explanation reads the whole recording. For a large one, the page has only as many as read this many events.
+const MAX_EVENTS_READ: usize = 20_000_000;
 
-/// A part of the timeline with its height. It is drawn from y = 0 down.
-type TimelinePart = (f64, Markup);
+/// Affected records that have the same steps.
+struct RecordGroup {
+    names: Vec<String>,
+    explanation: Explanation,
+}
 
-/// Renders the report on the application under test as an HTML page, with the findings and a timeline.
+/// Renders the report on the application under test as an HTML page.
 pub fn application_html(report: &ApplicationReport) -> String {
-    let output = report
-        .recording
-        .crash_test
-        .as_ref()
-        .map(|test| &test.output)
-        .filter(|lines| !lines.is_empty());
+    let main = report.main_finding();
+    let log = &report.recording.service.log;
     let page = Page {
         conclusion: report.conclusion(),
         subject: "verdict",
-        header: html! {
-            h1 {
-                "Your application " (badge(report.conclusion()))
-                @if report.is_partial_pass() { " but not fully tested" }
-            }
-            @for exception in report.exceptions() { p { (exception) } }
-            @if let Some(headline) = report.headline() { p { (headline) } }
-        },
+        header: header(report),
         main: html! {
+            @if let Some(finding) = main { section.scenario #failure { (opening(report, finding)) } }
             section.scenario {
-                h2 { "Findings" }
-                @for part in report.sections() { (section(&part)) }
+                h2 { @if report.recording.crash_test.is_some() { "Rounds" } @else { "Findings" } }
+                @for part in report.sections() { (section(&part, main)) }
             }
-            section.scenario { h2 { "Timeline" } (timeline(report)) }
-            @if let Some(lines) = output {
-                section.scenario { h2 { "Output of the service" } div.scroll { pre { (lines.join("\n")) } } }
+            section.scenario #timeline { h2 { "Timeline" } (timeline(report)) }
+            @if !log.is_empty() {
+                section.scenario {
+                    h2 { "Output of the service" }
+                    pre.scroll tabindex="0" { @for line in &log[log.len().saturating_sub(MAX_LOG_LINES)..] { (line.text) "\n" } }
+                }
             }
             section.scenario {
                 h2 { "What this verdict cannot see" }
                 ul { @for limit in NOT_VISIBLE { li { (limit) } } }
             }
         },
-        end: html! {},
+        end: html! { script { (PreEscaped(SCRIPT)) } },
     };
     page.render()
 }
 
-fn section(section: &Section<'_>) -> Markup {
+fn header(report: &ApplicationReport) -> Markup {
+    let worst = report
+        .recording
+        .crash_test
+        .as_ref()
+        .and_then(|test| test.worst());
+    let sentence = match (worst, report.main_finding()) {
+        (Some(worst), _) => Some(worst.status.reason().to_owned()),
+        (None, Some(finding)) => Some(finding.message.clone()),
+        (None, None) => report.headline(),
+    };
     html! {
-        h3 { (section.title) }
-        dl.environment { @for (label, text) in &section.facts { dt { (label) } dd { (text) } } }
-        @for finding in &section.findings {
+        h1 {
+            "Your application " (badge(report.conclusion()))
+            @if report.is_partial_pass() { " but not fully tested" }
+        }
+        @if let Some(sentence) = sentence { p.headline { (sentence) } }
+        ul.facts {
+            @if let Some(worst) = worst { li { "round " b { (worst.narrowest()) } } }
+            @for exception in report.exceptions() { li { (exception) } }
+        }
+    }
+}
+
+/// The part of the first screen below the sentence.
+fn opening(report: &ApplicationReport, finding: &Finding) -> Markup {
+    let test = report.recording.crash_test.as_ref();
+    html! {
+        @if let Some(doubt) = test.and_then(|test| test.doubt.as_ref()) { div.reasons.doubt { p { b { "Doubt: " } (doubt) } } }
+        @if let Some(explanation) = &finding.explanation { (explanation.html()) }
+        @for detail in &finding.details { p.detail { (detail) } }
+        @if let Some(test) = test { p.repeat { "Repeat with " code { (test.repeat) } } }
+    }
+}
+
+/// Leaves out `main`, and the command that repeats it, because the page has opened with them.
+fn section(section: &Section<'_>, main: Option<&Finding>) -> Markup {
+    let is_main = |finding: &Finding| main.is_some_and(|main| std::ptr::eq(main, finding));
+    let has_main = section.findings.iter().any(|finding| is_main(finding));
+    let facts: Vec<_> = section
+        .facts
+        .iter()
+        .filter(|(label, _)| !has_main || !["doubt", "result"].contains(label))
+        .collect();
+    let others: Vec<_> = section
+        .findings
+        .iter()
+        .filter(|finding| !is_main(finding))
+        .collect();
+    html! {
+        @if !facts.is_empty() || !others.is_empty() {
+            h3 { (section.title) }
+            dl.environment { @for (label, text) in facts { dt { (label) } dd { (text) } } }
+        }
+        @for finding in others {
             div.reasons.fail[finding.severity == Severity::Error] {
                 p { b { (finding.severity.label()) ": " (finding.headline()) } }
                 @for detail in &finding.details { p { (detail) } }
             }
+            @if let Some(explanation) = &finding.explanation {
+                details.example { summary { "Steps, cause and fix" } (explanation.html()) }
+            }
         }
+        @if let Some(repeat) = section.repeat.as_ref().filter(|_| !has_main) { p.repeat { "Repeat: " code { (repeat) } } }
     }
 }
 
 fn timeline(report: &ApplicationReport) -> Markup {
-    let traffic = &report.recording.traffic;
-    let axis = Axis {
-        from: Micros(0),
-        to: Micros::of(traffic.now),
-    };
-    let mut clients: Vec<_> = report
-        .clients
-        .iter()
-        .enumerate()
-        .filter(|(_, client)| client.is_active())
-        .collect();
-    clients.sort_by_key(|(_, client)| std::cmp::Reverse(client.produced + client.consumed));
-    let mut parts = vec![heading("Cluster"), faults(traffic, axis)];
-    let lost = report.findings.iter().flat_map(|finding| &finding.marks);
-    parts.extend(chart(("lost", "missed"), axis, lost.map(|at| (*at, 1))));
-    parts.extend(lag(&report.recording, axis));
-    if let Some(test) = &report.recording.crash_test {
-        parts.extend(client_parts("Service", traffic, axis, &|_| true));
-        for (port, times) in &test.messages {
-            parts.push(heading(&format!("Dependency at port {port}")));
-            parts.extend(chart(
-                ("messages", "c0"),
-                axis,
-                times.iter().map(|at| (*at, 1)),
-            ));
-        }
-    } else {
-        for (number, summary) in clients.into_iter().take(CLIENTS) {
-            parts.extend(client_parts(&summary.client_id, traffic, axis, &|client| {
-                client == number
-            }));
-        }
-    }
-    let bottom: f64 = parts.iter().map(|(height, _)| height).sum();
-    let tops = parts.iter().scan(0.0, |top, (height, _)| {
-        Some(std::mem::replace(top, *top + height))
-    });
+    let faults = &report.recording.traffic.faults;
+    let data = serde_json::to_string(&Timeline::of(report)).expect("a timeline is plain data");
+    let main_cause = report.explanation().and_then(|main| main.cause.as_ref());
+    let (groups, is_complete) = affected_records(report);
+    let count: usize = groups.iter().map(|group| group.names.len()).sum();
     html! {
-        div.scroll {
-            svg.timeline viewBox={ "0 0 1000 " (svg_number(bottom + ROW)) } role="img" aria-label="timeline" {
-                @for (x, label) in axis.ticks() {
-                    line.grid x1=(svg_number(x)) x2=(svg_number(x)) y1=(HEADING) y2=(svg_number(bottom)) {}
-                    text.tick x=(svg_number(x)) y=(svg_number(bottom + 16.0)) text-anchor="middle" { (label) }
-                }
-                @for fault in &traffic.faults {
-                    @let (x, width) = extent(fault, axis);
-                    rect.band.fault x=(svg_number(x)) y=(HEADING) width=(svg_number(width)) height=(svg_number(bottom - HEADING)) {}
-                }
-                @for (top, (_, part)) in tops.zip(&parts) {
-                    g transform={ "translate(0 " (svg_number(top)) ")" } { (part) }
+        noscript { p { "The timeline needs JavaScript." } }
+        div.controls {
+            button data-action="in" { "Zoom in" }
+            button data-action="out" { "Zoom out" }
+            button data-action="earlier" { "Earlier" }
+            button data-action="later" { "Later" }
+            button data-action="all" { "Show all" }
+            @if !groups.is_empty() {
+                label {
+                    "Follow "
+                    select {
+                        @for (index, group) in groups.iter().enumerate() {
+                            @for name in &group.names { option value=(index) { (name) } }
+                        }
+                    }
                 }
             }
         }
-        details.changes open[traffic.faults.len() < 10] {
+        svg.zoomable tabindex="0" role="img" aria-label="timeline" data-timeline=(data) {}
+        p.readout aria-live="polite" {}
+        p.aside {
+            "Drag to zoom. With the keyboard, + and - zoom, the arrow keys move, and 0 shows all."
+            @if !is_complete { " The list has only the first " (format_count(count as u64, "affected record")) "." }
+        }
+        @for group in &groups {
+            div.followed hidden data-steps=(step_times(&group.explanation.steps)) {
+                @if group.explanation.cause.as_ref() == main_cause { (group.explanation.diagram()) } @else { (group.explanation.html()) }
+            }
+        }
+        details.changes {
             summary { "Faults" }
-            ul { @for fault in &traffic.faults { li { time { (format_seconds(fault.began)) } (described(fault)) } } }
+            ul { @for period in faults { li { time { (format_seconds(period.began)) } (describe_fault_period(period)) } } }
         }
     }
 }
 
-fn client_parts(
-    name: &str,
-    traffic: &Traffic,
-    axis: Axis,
-    is_own: &dyn Fn(usize) -> bool,
-) -> Vec<TimelinePart> {
-    let acked = traffic
-        .batches
+/// A JSON array with the time of each step in milliseconds, and whether the step is marked.
+fn step_times(steps: &[Step]) -> String {
+    let times: Vec<_> = steps
         .iter()
-        .filter(|batch| is_own(batch.client) && batch.acked_offset().is_some());
-    let fetched = traffic.fetches.iter().filter(|fetch| is_own(fetch.client));
-    let commits = traffic
-        .commits
-        .iter()
-        .filter(|commit| is_own(commit.client));
-    let parts = [
-        Some(heading(name)),
-        chart(
-            ("fetched", "c1"),
-            axis,
-            fetched.map(|fetch| (fetch.at, fetch.records)),
-        ),
-        chart(
-            ("acknowledged", "c0"),
-            axis,
-            acked.map(|batch| (batch.ended, batch.records.into())),
-        ),
-        chart(
-            ("commits", "c2"),
-            axis,
-            commits.map(|commit| (commit.at, 1)),
-        ),
-    ];
-    parts
-        .into_iter()
-        .flatten()
-        .chain(incidents(traffic, is_own, axis))
-        .collect()
+        .filter_map(|step| Some((step.at.map(Micros::ms)?, step.mark.is_some())))
+        .collect();
+    serde_json::to_string(&times).expect("times are plain data")
 }
 
-/// The offsets of the rules' inputs that are not committed, at the end of each column. An input counts from its timestamp.
-fn lag(recording: &Recording, axis: Axis) -> Option<TimelinePart> {
+/// Explains each record that breaks a rule. Also returns whether those are all.
+fn affected_records(report: &ApplicationReport) -> (Vec<RecordGroup>, bool) {
+    let recording = &report.recording;
     let traffic = &recording.traffic;
-    let mut columns = BTreeMap::new();
-    for (partition, log) in recording
-        .topics
-        .logs
+    let events = traffic.batches.len()
+        + traffic.fetches.len()
+        + traffic.commits.len()
+        + recording.service.requests.len();
+    let limit = (MAX_EVENTS_READ / events.max(1)).clamp(1, MAX_RECORDS);
+    let mut explanations = Vec::from_iter(report.explanation().cloned());
+    for rule in recording
+        .options
+        .rules
         .iter()
-        .filter(|(partition, _)| recording.is_input(partition))
+        .filter(|_| report.main_finding().is_some())
     {
-        let ends: BTreeMap<_, _> = log
-            .committed()
-            .map(|batch| {
-                (
-                    column(axis, traffic.time_since_start(batch.timestamp_ms)),
-                    batch.end(),
-                )
-            })
-            .collect();
-        let commits: BTreeMap<_, _> = traffic
-            .commits
+        let matching = Matching::new(rule, recording);
+        for problem in check_rule(&matching)
             .iter()
-            .filter(|commit| commit.partition == *partition)
-            .map(|commit| (column(axis, commit.at), commit.offset))
-            .collect();
-        for x in (column(axis, Duration::ZERO)..RIGHT as u32).step_by(COLUMN as usize) {
-            let [end, committed] = [&ends, &commits].map(|offsets| {
-                offsets
-                    .range(..=x)
-                    .next_back()
-                    .map_or(0, |(_, offset)| *offset)
-            });
-            if end > committed {
-                *columns.entry(x).or_default() += end.abs_diff(committed);
-            }
+            .filter(|problem| problem.breaks_the_rule())
+        {
+            let all =
+                (0..).map_while(|index| explanation::of_rule_problem(&matching, problem, index));
+            let room = (limit + 1).saturating_sub(explanations.len());
+            explanations.extend(all.take(room).map(|explained| explained.explanation));
         }
     }
-    bars(("highest lag", "c1"), *columns.values().max()?, &columns)
-}
-
-fn described(fault: &FaultPeriod) -> String {
-    let lasted = fault
-        .ended
-        .filter(|_| !fault.fault.is_instant())
-        .map(|ended| {
-            format!(
-                ", for {}",
-                format_seconds(ended.saturating_sub(fault.began))
-            )
-        });
-    let election = fault
-        .election
-        .map(|took| format!("; new leader after {}", format_seconds(took)));
-    let name = fault_clause(&fault.fault).unwrap_or_else(|| fault.fault.to_string());
-    [Some(name), lasted, election]
-        .into_iter()
-        .flatten()
-        .collect()
-}
-
-/// The left edge and the width of a fault.
-fn extent(fault: &FaultPeriod, axis: Axis) -> (f64, f64) {
-    let left = axis.x(Micros::of(fault.began));
-    (
-        left,
-        (axis.x(fault.ended.map_or(axis.to, Micros::of)) - left).max(3.0),
-    )
-}
-
-fn heading(name: &str) -> TimelinePart {
-    (
-        HEADING,
-        html! { text.part x="0" y=(HEADING - 7.0) { (shorten_to_fit(name, RIGHT)) } },
-    )
-}
-
-fn label(name: &str, y: f64) -> Markup {
-    html! { text.lane x=(LEFT - 8.0) y=(y) text-anchor="end" { (name) } }
-}
-
-fn faults(traffic: &Traffic, axis: Axis) -> TimelinePart {
-    let next = traffic
-        .faults
-        .iter()
-        .skip(1)
-        .map(|later| extent(later, axis).0)
-        .chain([RIGHT]);
-    let rows = html! {
-        (label("faults", 12.0))
-        (label("elections", ROW + 12.0))
-        @for (fault, next) in traffic.faults.iter().zip(next) {
-            @let (x, width) = extent(fault, axis);
-            rect.bar.broken x=(svg_number(x)) width=(svg_number(width)) height="16" rx="2" { title { (described(fault)) } }
-            @let name = fault.fault.to_string();
-            @if shorten_to_fit(&name, (next - x).max(ROW)) == name {
-                text.within x=(svg_number(x + 6.0)) y="12" { (name) }
-            }
-            @if let Some(took) = fault.election {
-                @let width = (axis.x(Micros::of(fault.began + took)) - x).max(3.0);
-                rect.bar.electing x=(svg_number(x)) y=(ROW) width=(svg_number(width)) height="16" rx="2" { title { (format_seconds(took)) } }
-            }
-        }
-    };
-    (2.0 * ROW, rows)
-}
-
-/// The left edge of the column that contains a time.
-fn column(axis: Axis, at: Duration) -> u32 {
-    ((axis.x(Micros::of(at)) / COLUMN).floor() * COLUMN) as u32
-}
-
-/// Records in each column; `None` if there are none.
-fn chart(
-    series: (&str, &str),
-    axis: Axis,
-    records: impl Iterator<Item = (Duration, u64)>,
-) -> Option<TimelinePart> {
-    let mut columns = BTreeMap::<u32, u64>::new();
-    for (at, records) in records.filter(|(_, records)| *records > 0) {
-        *columns.entry(column(axis, at)).or_default() += records;
-    }
-    bars(series, columns.values().sum(), &columns)
-}
-
-/// Heights are square roots, so that the burst after an outage leaves the usual rate visible.
-fn bars(
-    (name, color): (&str, &str),
-    figure: u64,
-    columns: &BTreeMap<u32, u64>,
-) -> Option<TimelinePart> {
-    let most = *columns.values().max()? as f64;
-    let base = CHART - 6.0;
-    let chart = html! {
-        (label(name, base - 14.0))
-        (label(&format_thousands(figure), base))
-        line.base x1=(LEFT) x2=(RIGHT) y1=(base) y2=(base) {}
-        @for (x, &records) in columns {
-            @let top = svg_number(base - (base * (records as f64 / most).sqrt()).max(1.5));
-            path.acks.(color) d={ "M" (x) " " (base) "V" (top) "h" (COLUMN) "V" (base) "z" } {
-                title { (format_thousands(records)) }
-            }
-        }
-    };
-    Some((CHART, chart))
-}
-
-/// A row of errors and a row of rebalances, if the client had any.
-fn incidents(
-    traffic: &Traffic,
-    is_own: &dyn Fn(usize) -> bool,
-    axis: Axis,
-) -> impl Iterator<Item = TimelinePart> {
-    let mut rows = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for incident in traffic
-        .incidents
-        .iter()
-        .filter(|incident| is_own(incident.client))
-    {
-        let (row, what) = match incident.kind {
-            IncidentKind::Error(_, code) => (("errors", "missed"), ErrorCode(code).name()),
-            IncidentKind::NoResponse => (("errors", "missed"), "no response".into()),
-            IncidentKind::Rebalance => (("rebalances", "change"), "joined its group".into()),
+    let is_complete = explanations.len() <= limit;
+    let mut groups = Vec::<RecordGroup>::new();
+    let mut names = std::collections::HashSet::new();
+    for mut explanation in explanations {
+        explanation::log::attach(&mut explanation, &recording.service.log);
+        let Some(name) = explanation
+            .record
+            .take()
+            .filter(|name| names.insert(name.clone()))
+        else {
+            continue;
         };
-        rows.entry(row)
-            .or_default()
-            .insert(column(axis, incident.at), (what, incident.at));
+        match groups
+            .iter_mut()
+            .find(|group| group.explanation == explanation)
+        {
+            Some(group) => group.names.push(name),
+            None => groups.push(RecordGroup {
+                names: vec![name],
+                explanation,
+            }),
+        }
     }
-    rows.into_iter().map(|((name, class), marks)| {
-        let row = html! {
-            (label(name, 12.0))
-            @for (x, (what, at)) in marks {
-                path.(class) d={ "M" (x) " 3l5 5l-5 5l-5 -5z" } { title { (what) " at " (format_seconds(at)) } }
-            }
-        };
-        (ROW, row)
-    })
+    (groups, is_complete)
 }

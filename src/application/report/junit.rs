@@ -3,6 +3,7 @@
 use chronik_report::junit::{self, Case, Suite};
 
 use super::{ApplicationReport, rounds};
+use crate::finding::Finding;
 use crate::round::{RoundResult, RoundStatus};
 
 /// Renders the report as JUnit XML. Each round of the `crash-test` command becomes a test case, and so does the overall
@@ -12,6 +13,7 @@ pub fn application_junit(report: &ApplicationReport) -> String {
         name: name.to_owned(),
         conclusion,
         message: report.headline().unwrap_or_default(),
+        details: report.main_finding().map_or_default(details),
         ..Case::default()
     };
     let mut cases: Vec<Case> = report
@@ -54,8 +56,17 @@ fn round_case(result: &RoundResult) -> Case {
             RoundStatus::KnownFailure(why) => format!("known failure: {why}"),
             status => status.reason().to_owned(),
         },
-        details: result.details.join("\n"),
+        details: result.finding.as_ref().map_or_default(details),
         took: Some(result.took),
         ..Case::default()
     }
+}
+
+/// The explanation of a finding, and its other details.
+fn details(finding: &Finding) -> String {
+    let explanation = finding
+        .explanation
+        .as_ref()
+        .map_or_default(ToString::to_string);
+    explanation + &finding.details.join("\n")
 }

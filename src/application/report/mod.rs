@@ -6,11 +6,13 @@ mod html;
 mod junit;
 mod rounds;
 mod rule_findings;
+mod sections;
 pub mod servers;
+mod timeline;
 
 use std::time::Duration;
 
-use chronik_report::Conclusion;
+use chronik_report::{Conclusion, Explanation};
 use chronik_supervisor::traffic::Traffic;
 use serde::Serialize;
 
@@ -18,22 +20,20 @@ use self::client_findings::{ClientFindings, describe_run_problem};
 use self::format::{format_count, format_seconds, format_thousands};
 pub use self::html::application_html;
 pub use self::junit::application_junit;
+pub use self::sections::Section;
 use super::Recording;
 use super::checks::amount::Totals;
 use super::checks::matching::Matching;
 use super::checks::{CheckedClient, ClientSummary, check_clients, check_rule, check_run};
-use super::finding::{EXAMPLES, Finding, FindingKind, Severity};
-use super::known_defects::{self, FoundDefect};
+use super::explanation;
+use super::finding::{Finding, FindingKind, Severity};
+use super::known_defects;
 use super::round::CrashTestResult;
 
 /// Faults that begin within this time come from one command, such as `kill majority`.
 const AT_ONCE: Duration = Duration::from_millis(1);
 /// The subject of findings that are about no client and no rule.
 const THIS_RUN: &str = "this run";
-/// The report shows every finding of these kinds, because each has a different message.
-const DISTINCT_KINDS: [FindingKind; 2] = [FindingKind::Denied, FindingKind::LibraryDefect];
-const STUCK_ADVICE: &str = "check whether the service retries one record forever, has left its poll loop after an error, \
-    or waits for a full batch; if it only waits for a timer, raise --settle";
 
 /// What a verdict cannot contain. A terminal shows the first one without a rule, and the second one with a rule.
 pub const NOT_VISIBLE: [&str; 6] = [
@@ -64,15 +64,6 @@ pub struct RuleSummary {
     /// The keys that have an output.
     pub done: u64,
     pub holds: bool,
-}
-
-/// A client, a rule or the run, as the terminal and the web page show it.
-#[derive(Debug)]
-pub struct Section<'a> {
-    pub title: String,
-    /// Labels with their texts.
-    pub facts: Vec<(&'static str, String)>,
-    pub findings: Vec<&'a Finding>,
 }
 
 impl RuleSummary {
@@ -199,15 +190,17 @@ impl ApplicationReport {
                 traffic,
                 client_id: &summary.client_id,
             };
-            findings.extend(problems.into_iter().map(|problem| words.describe(problem)));
+            findings.extend(problems.into_iter().map(|problem| {
+                let explained = explanation::of_client_problem(&recording, &problem);
+                words.describe(problem).with_explanation(explained)
+            }));
             clients.push(summary);
         }
         for rule in &options.rules {
             let matching = Matching::new(rule, &recording);
             let mut own: Vec<_> = check_rule(&matching)
-                .into_iter()
+                .iter()
                 .map(|problem| rule_findings::describe(&matching, problem))
-                .map(|finding| rule_findings::with_dead_letter_hint(finding, &recording))
                 .collect();
             own.dedup_by(|later, first| later.message == first.message);
             rules.push(RuleSummary::new(&matching, &own));
@@ -221,29 +214,75 @@ impl ApplicationReport {
             }
         }
         findings.extend(recording.crash_test.iter().flat_map(rounds::findings));
-        // `crash-test` looks for known defects after each fault, and lists them in its result.
-        if !options.is_supervised {
-            let defects = known_defects::find(&recording, &findings);
-            findings.extend(defects.iter().map(FoundDefect::finding));
-        }
-        for finding in &mut findings {
-            finding.severity = options.severity(finding);
-            if recording
-                .crash_test
-                .as_ref()
-                .is_some_and(|test| test.doubt.is_some())
-            {
-                finding.severity = finding.severity.max(Severity::Unknown);
-            }
-        }
-        drop_consequences_of_denials(&mut findings);
-        findings.sort_by_key(|finding| (finding.severity, finding.kind));
-        Self {
+        let mut report = Self {
             clients,
             rules,
             findings,
             recording,
+        };
+        // `crash-test` looks for known defects after each fault, and lists them in its result.
+        if !report.recording.options.is_supervised {
+            for mut defect in known_defects::find(&report.recording, &report.findings) {
+                defect.explain(&report);
+                report.findings.push(defect.finding());
+            }
         }
+        report.rank_findings();
+        report.attach_log();
+        report
+    }
+
+    /// Applies the options and the doubt to the severities, and puts the most severe finding first.
+    fn rank_findings(&mut self) {
+        for finding in &mut self.findings {
+            finding.severity = self.recording.options.severity(finding);
+            if self.recording.has_doubt() {
+                finding.severity = finding.severity.max(Severity::Unknown);
+            }
+        }
+        drop_consequences_of_denials(&mut self.findings);
+        self.findings
+            .sort_by_key(|finding| (finding.severity, finding.kind));
+    }
+
+    /// `crash-test` explains a defect or a round before the log of the service is read.
+    fn attach_log(&mut self) {
+        let rounds = self
+            .recording
+            .crash_test
+            .iter_mut()
+            .flat_map(|test| &mut test.rounds);
+        let findings = rounds
+            .flat_map(|result| &mut result.finding)
+            .chain(&mut self.findings);
+        for explanation in findings.flat_map(|finding| &mut finding.explanation) {
+            explanation::log::attach(explanation, &self.recording.service.log);
+        }
+    }
+
+    /// The finding that decides a verdict other than PASS. `None` if a round has decided it without one.
+    pub fn main_finding(&self) -> Option<&Finding> {
+        let mut severe = self
+            .findings
+            .iter()
+            .filter(|finding| finding.severity <= Severity::Unknown);
+        let Some(worst) = self
+            .recording
+            .crash_test
+            .as_ref()
+            .and_then(CrashTestResult::worst)
+        else {
+            return severe.next();
+        };
+        let message = &worst.finding.as_ref()?.message;
+        severe
+            .find(|finding| finding.message == *message)
+            .or(worst.finding.as_ref())
+    }
+
+    /// The explanation of the [main finding](Self::main_finding).
+    pub fn explanation(&self) -> Option<&Explanation> {
+        self.main_finding()?.explanation.as_ref()
     }
 
     /// Returns the overall result: the worst outcome among the findings and the crash test rounds. Warnings and notes
@@ -304,136 +343,6 @@ impl ApplicationReport {
             .find(|finding| finding.severity <= Severity::Unknown || finding.is_gap())?;
         Some(format!("{}: {}", worst.subject, worst.message))
     }
-
-    /// Returns the report's non-empty sections in display order. Those with the most severe findings come first.
-    pub fn sections(&self) -> Vec<Section<'_>> {
-        let mut sections = match &self.recording.crash_test {
-            Some(test) => self.sections_by_round(test),
-            None => self.sections_by_client(),
-        };
-        sections.retain(|section| !section.facts.is_empty() || !section.findings.is_empty());
-        sections
-    }
-
-    /// Many clients take a new id at each start, so these sections name none, and have one warning of each kind. A
-    /// service must repeat work after the faults of the rounds, so that is left out.
-    fn sections_by_round(&self, test: &CrashTestResult) -> Vec<Section<'_>> {
-        let (untested, found): (Vec<_>, _) = self
-            .findings
-            .iter()
-            .partition(|finding| finding.kind == FindingKind::NotTested);
-        let (mut severe, mut others): (Vec<_>, _) = found
-            .into_iter()
-            .partition(|finding| finding.severity <= Severity::Unknown);
-        if self.conclusion() == Conclusion::Fail {
-            // The test has not waited for these inputs.
-            severe.retain(|finding| finding.kind != FindingKind::Pending);
-        }
-        others.retain(|finding| finding.kind != FindingKind::ConsumedAgain);
-        others.dedup_by(|later, first| {
-            later.kind == first.kind && !DISTINCT_KINDS.contains(&first.kind)
-        });
-        let mut sections = Vec::new();
-        if let Some(worst) = test.worst() {
-            let mut facts = Vec::from_iter(
-                worst
-                    .status
-                    .blames_the_fault()
-                    .then(|| ("fault", worst.narrowest().description())),
-            );
-            if severe
-                .first()
-                .is_none_or(|finding| finding.message != worst.status.reason())
-            {
-                facts.push(("result", worst.status.reason().to_owned()));
-            }
-            facts.extend(test.doubt.clone().map(|doubt| ("doubt", doubt)));
-            let logged = rounds::last_logged_error(test, worst.round)
-                .filter(|_| worst.status.ends_the_test());
-            facts
-                .extend(logged.map(|line| ("last error", format!("in the service's log: {line}"))));
-            sections.push(Section {
-                title: format!("round {}", worst.round),
-                facts,
-                findings: severe,
-            });
-            sections.push(Section::of_facts(
-                "repeat this round",
-                vec![("command", test.repeat.clone())],
-            ));
-        }
-        sections.extend(rounds::other_failures(test));
-        sections.extend(
-            self.rules
-                .iter()
-                .filter(|_| !rounds::has_started_over(test))
-                .map(|rule| Section::of_facts(&rule.rule, rule.facts())),
-        );
-        sections.push(Section {
-            findings: others,
-            ..Section::of_facts("warnings and notes", Vec::new())
-        });
-        sections.push(rounds::all_rounds(test));
-        sections.push(Section {
-            findings: untested,
-            ..Section::of_facts("not tested", Vec::new())
-        });
-        sections.push(Section::of_facts(THIS_RUN, Vec::from_iter(self.broker())));
-        sections
-    }
-
-    fn sections_by_client(&self) -> Vec<Section<'_>> {
-        let mut left: Vec<&Finding> = self.findings.iter().collect();
-        let mut about = |subject: &str| {
-            left.extract_if(.., |finding| finding.subject == subject)
-                .collect()
-        };
-        let mut sections = Vec::new();
-        for client in &self.clients {
-            sections.push(Section {
-                title: client.title(),
-                facts: client.facts(&self.recording.traffic),
-                findings: about(&client.client_id),
-            });
-        }
-        for rule in &self.rules {
-            sections.push(Section {
-                title: rule.rule.clone(),
-                facts: rule.facts(),
-                findings: about(&rule.rule),
-            });
-        }
-        let faults = &self.recording.traffic.faults;
-        let first = faults
-            .iter()
-            .take(EXAMPLES)
-            .map(|fault| format!("{} at {}", fault.fault, format_seconds(fault.began)));
-        let more = (faults.len() > EXAMPLES).then(|| format!("{} more", faults.len() - EXAMPLES));
-        let faults = first
-            .chain(more)
-            .reduce(|all, next| format!("{all}; {next}"));
-        let mut facts = vec![("faults", faults.unwrap_or_else(|| "none".into()))];
-        facts.extend(self.broker());
-        sections.push(Section {
-            title: THIS_RUN.to_owned(),
-            facts,
-            findings: left,
-        });
-        sections.sort_by_key(|section| {
-            section
-                .findings
-                .first()
-                .map_or(Severity::Warning, |finding| {
-                    finding.severity.min(Severity::Warning)
-                })
-        });
-        sections
-    }
-
-    fn broker(&self) -> Option<(&'static str, String)> {
-        let broker = &self.recording.broker;
-        (!broker.is_empty()).then(|| ("broker", broker.clone()))
-    }
 }
 
 /// A denial explains why nothing was processed, and the advice of these findings would point elsewhere. The verdict stays
@@ -446,15 +355,5 @@ fn drop_consequences_of_denials(findings: &mut Vec<Finding>) {
         findings.retain(|finding| {
             !matches!(finding.kind, FindingKind::NoTraffic | FindingKind::Pending)
         });
-    }
-}
-
-impl Section<'_> {
-    fn of_facts(title: &str, facts: Vec<(&'static str, String)>) -> Self {
-        Self {
-            title: title.to_owned(),
-            facts,
-            findings: Vec::new(),
-        }
     }
 }

@@ -1,15 +1,17 @@
 //! The words for the rounds of `crash-test`, and for what they have not tested.
 
+use std::time::Duration;
+
 use indexmap::IndexMap;
 
 use super::format::format_count;
 use super::servers::{dependency_lines, describe_server};
 use super::{Section, THIS_RUN};
-use crate::crash_test::{LeftOut, ROUND_MARK, Round};
+use crate::crash_test::{LeftOut, Round};
 use crate::finding::{Finding, FindingKind, Severity};
 use crate::known_defects::{FoundDefect, Harm};
 use crate::round::{CrashTestResult, RoundResult, RoundStatus};
-use crate::{LOG_MARK, last_error};
+use crate::{LOG_MARK, LogLine, last_error};
 use chronik_model::rule::Side;
 use chronik_report::Conclusion;
 use chronik_supervisor::ServiceFault;
@@ -44,6 +46,8 @@ pub(super) fn all_rounds(test: &CrashTestResult) -> Section<'static> {
         .into_iter()
         .map(|(status, names)| match status {
             RoundStatus::Passed => (status.name(), format_count(names.len() as u64, "round")),
+            // These have sections of their own.
+            _ if status.ends_the_test() => (status.name(), names.join(", ")),
             _ => (
                 status.name(),
                 format!("{}: {}", names.join(", "), status.reason()),
@@ -149,19 +153,25 @@ pub(super) fn has_met_all_outputs(test: &CrashTestResult) -> bool {
 }
 
 /// A section for each failed round other than the worst one. There are such rounds only with `--keep-going`.
-pub(super) fn other_failures<'a>(test: &CrashTestResult) -> impl Iterator<Item = Section<'a>> {
+pub(super) fn other_failures(test: &CrashTestResult) -> impl Iterator<Item = Section<'_>> {
     let worst = test.worst().map(|worst| worst.round);
     test.rounds
         .iter()
         .filter(move |result| result.status.ends_the_test() && Some(result.round) != worst)
         .map(|result| {
-            let mut facts = vec![
-                ("fault", result.narrowest().description()),
-                (result.status.name(), result.status.reason().to_owned()),
-            ];
-            facts.extend(result.details.iter().map(|detail| ("", detail.clone())));
-            facts.push(("repeat", format!("with --only {}", result.narrowest())));
-            Section::of_facts(&format!("round {}", result.round), facts)
+            let reason = result.status.reason();
+            let is_explained = result
+                .finding
+                .as_ref()
+                .is_some_and(|finding| finding.message == reason);
+            Section {
+                title: format!("round {}", result.round),
+                facts: Vec::from_iter(
+                    (!is_explained).then(|| (result.status.name(), reason.to_owned())),
+                ),
+                findings: Vec::from_iter(&result.finding),
+                repeat: Some(format!("with --only {}", result.narrowest())),
+            }
         })
 }
 
@@ -312,34 +322,32 @@ pub(super) fn unused_output(side: &Side) -> Finding {
 
 /// The last error that the service has printed in this round. If the service has exited, the start of its next instance
 /// does not count.
-pub(super) fn last_logged_error(test: &CrashTestResult, round: Round) -> Option<String> {
-    let is_mark = |line: &str, event: &str| line.starts_with(LOG_MARK) && line.contains(event);
-    let lines = output_of_round(test, round)?;
+pub(super) fn last_logged_error(log: &[LogLine], round: &RoundResult) -> Option<String> {
+    // The first round also has the lines of the start.
+    let from = if round.round.has_fault() {
+        round.began
+    } else {
+        Duration::ZERO
+    };
+    let lines: Vec<_> = log
+        .iter()
+        .filter(|line| (from..=round.began + round.took).contains(&line.at))
+        .map(|line| line.text.as_str())
+        .collect();
     let exit = ServiceFault::Exit.to_string();
-    let last_exit = lines.iter().rposition(|line| is_mark(line, &exit));
-    let error_in = |lines: &[String]| {
+    let last_exit = lines
+        .iter()
+        .rposition(|line| line.starts_with(LOG_MARK) && line.contains(&exit));
+    let error_in = |lines: &[&str]| {
         let own = lines
             .iter()
-            .map(String::as_str)
+            .copied()
             .filter(|line| !line.starts_with(LOG_MARK));
         Some(last_error(own)?.chars().take(MAX_LOG_LINE).collect())
     };
     last_exit
         .and_then(|end| error_in(&lines[..end]))
-        .or_else(|| error_in(lines))
-}
-
-/// The result has only the end of the output, which may begin within the last round that has run.
-fn output_of_round(test: &CrashTestResult, round: Round) -> Option<&[String]> {
-    let later_rounds = test
-        .rounds
-        .iter()
-        .skip_while(|result| result.round != round)
-        .skip(1)
-        .filter(|result| !result.took.is_zero());
-    test.output
-        .rsplit(|line| line.starts_with(LOG_MARK) && line.contains(ROUND_MARK))
-        .nth(later_rounds.count())
+        .or_else(|| error_in(&lines))
 }
 
 #[cfg(test)]
@@ -354,10 +362,11 @@ mod tests {
             "--- chronik-dev 1.00 s: app-exit",
             "harmless KeyError at each start",
         ];
-        let test = CrashTestResult {
-            output: output.map(String::from).into(),
-            ..CrashTestResult::default()
-        };
-        assert_eq!(last_logged_error(&test, Round::first()).unwrap(), output[0]);
+        let log = output.map(|text| LogLine {
+            at: Duration::ZERO,
+            text: text.into(),
+        });
+        let round = RoundResult::new(Round::first(), RoundStatus::Passed);
+        assert_eq!(last_logged_error(&log, &round).unwrap(), output[0]);
     }
 }

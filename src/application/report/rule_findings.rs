@@ -1,234 +1,108 @@
 //! The words for the problems of a rule.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use chronik_client::ErrorCode;
-use chronik_model::millis;
-use chronik_supervisor::traffic::{IncidentKind, ManualChange, Traffic};
-use chronik_supervisor::{Fault, ServiceFault};
+use chronik_supervisor::traffic::ManualChange;
 
-use super::STUCK_ADVICE;
-use super::format::{
-    describe_fault, describe_time, format_count, format_seconds, format_thousands,
-};
-use crate::Recording;
+use super::format::{format_amount, format_count, format_seconds, format_thousands};
 use crate::checks::amount::Totals;
 use crate::checks::manual_changes;
 use crate::checks::matching::{Matching, Occurrence};
-use crate::checks::problem::{Doubt, Repair, RuleProblem};
-use crate::checks::record_times::RecordTimes;
+use crate::checks::problem::{Doubt, RuleProblem};
+use crate::explanation;
 use crate::finding::{Finding, FindingKind};
-
-/// An error this long before a consumer's last progress may have stopped it.
-const RECENT: Duration = Duration::from_secs(10);
-const REBALANCE_LOOP_ADVICE: &str = "if a batch takes longer than max.poll.interval.ms, raise that \
-    setting or poll fewer records; otherwise check whether an error restarts the consumer";
-const EARLY_COMMIT_ADVICE: &str = "a crash in between loses the output, so commit only after the output was acknowledged; \
-    if the service stores its inputs durably before it commits, use --allow early-commit";
 
 /// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
 /// input or a duplicate output.
-pub(super) fn describe(matching: &Matching<'_>, problem: RuleProblem<'_>) -> Finding {
-    let times = &matching.times;
+pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &RuleProblem<'a>) -> Finding {
     let output = matching.rule.output_text();
-    let stories = |kind, inputs: &[Occurrence<'_>], what: &str| {
-        about_inputs(matching, kind, inputs.len(), what)
-            .examples(inputs.iter().map(|input| story(times, *input)))
-    };
-    match problem {
-        RuleProblem::Lost { inputs, repair } => {
-            lost(matching, &inputs).with_advice(repair.map(advice))
+    let about = |kind, count, what: &str| about_inputs(matching, kind, count, what);
+    let finding = match problem {
+        RuleProblem::Lost(inputs) => lost(matching, inputs.len()),
+        RuleProblem::Vanished { inputs, .. } => {
+            let what = format!("lost: they were in {output}, and have vanished");
+            about(FindingKind::MissingOutput, inputs.len(), &what)
         }
-        RuleProblem::Vanished { inputs, at } => vanished(matching, &inputs, at),
-        RuleProblem::Stopped { inputs, time } => stopped(matching, &inputs, time),
-        RuleProblem::WrongAmount(totals) => wrong_amount(matching, totals),
+        RuleProblem::Stopped { inputs, time } => {
+            let time = format_seconds(*time);
+            let what = format!("not processed: the service runs, but has not consumed for {time}");
+            let mut finding = about(FindingKind::StoppedConsumer, inputs.len(), &what);
+            finding.details.extend(hint_for_unread_partition(matching, inputs));
+            finding
+        }
+        RuleProblem::WrongAmount(totals) => wrong_amount(matching, *totals),
         RuleProblem::Stuck { inputs, time } => {
-            let what = format!(
-                "stuck: no commit and no output for {}",
-                format_seconds(time)
-            );
-            stories(FindingKind::StuckGroup, &inputs, &what).detail(STUCK_ADVICE)
+            let what = format!("stuck: no commit and no output for {}", format_seconds(*time));
+            about(FindingKind::StuckGroup, inputs.len(), &what)
         }
         RuleProblem::RebalanceLoop { inputs, rebalances } => {
             let what = format!("stuck: {rebalances} rebalances without a commit");
-            stories(FindingKind::RebalanceLoop, &inputs, &what).detail(REBALANCE_LOOP_ADVICE)
+            about(FindingKind::RebalanceLoop, inputs.len(), &what)
         }
         RuleProblem::Pending(inputs) => {
-            let what = "pending: neither processed nor committed";
-            stories(FindingKind::Pending, &inputs, what)
+            about(FindingKind::Pending, inputs.len(), "pending: neither processed nor committed")
                 .detail("was the consumer stopped too early, or has it left its group?")
         }
         RuleProblem::InOpenTransaction(inputs) => {
-            let what = "with their output in an open transaction";
-            stories(FindingKind::Pending, &inputs, what)
+            about(FindingKind::Pending, inputs.len(), "with their output in an open transaction")
+                .examples(inputs.iter().map(ToString::to_string))
         }
-        RuleProblem::Repeated { outputs, repair } => {
-            let what = format!("more than once in {output}");
-            about_inputs(matching, FindingKind::RepeatedOutput, outputs.len(), &what)
-                .examples(outputs.iter().map(|pair| repetition(times, pair)))
-                .with_advice(repair.map(advice))
+        RuleProblem::Repeated(outputs) => {
+            about(FindingKind::RepeatedOutput, outputs.len(), &format!("more than once in {output}"))
         }
-        RuleProblem::WithoutInput(outputs) => {
-            without_input(matching, FindingKind::UnexpectedOutput, &outputs)
+        RuleProblem::WithoutInput(outputs) => without_input(matching, FindingKind::UnexpectedOutput, outputs),
+        RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, outputs),
+        RuleProblem::OutOfOrder(outputs) => about(FindingKind::OutOfOrder, outputs.len(), "out of order"),
+        RuleProblem::EarlyCommit { inputs, .. } => {
+            about(FindingKind::EarlyCommit, *inputs, "committed before the output was acknowledged")
+                .detail("a crash in between loses the output; if the service stores its inputs durably before it commits, use --allow early-commit")
         }
-        RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, &outputs),
-        RuleProblem::OutOfOrder { outputs, repair } => {
-            out_of_order(matching, &outputs).with_advice(repair.map(advice))
-        }
-        RuleProblem::EarlyCommit { inputs, first, by } => {
-            let what = "committed before the output was acknowledged";
-            about_inputs(matching, FindingKind::EarlyCommit, inputs, what)
-                .detail(format!("{first}: committed {:.1} ms early", millis(by)))
-                .detail(EARLY_COMMIT_ADVICE)
-        }
-        RuleProblem::Undecided(doubt) => undecided(matching, doubt),
-    }
-}
-
-fn lost(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Finding {
-    let times = &matching.times;
-    let what = format!("lost: never written to {}", matching.rule.output_text());
-    let commits = inputs
-        .iter()
-        .filter_map(|input| times.first_commit_past(*input));
-    Finding {
-        marks: commits.map(|commit| commit.at).collect(),
-        ..about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
-            .examples(inputs.iter().map(|input| story(times, *input)))
-    }
+        RuleProblem::Undecided(doubt) => undecided(matching, *doubt),
+    };
+    finding.with_explanation(explanation::of_rule_problem(matching, problem, 0))
 }
 
 /// A record that seems lost may be in a topic of dead letters that the rule does not name.
-pub(super) fn with_dead_letter_hint(finding: Finding, recording: &Recording) -> Finding {
-    // The doubt about a guessed rule names that topic already.
-    let has_doubt = recording
-        .crash_test
-        .as_ref()
-        .is_some_and(|test| test.doubt.is_some());
-    let needs_hint = finding.kind == FindingKind::MissingOutput && !has_doubt;
-    match needs_hint.then(|| recording.late_output()).flatten() {
-        Some(topic) => finding.detail(format!(
-            "after a fault, the service has also written to {topic}; if that is its dead-letter topic, add |{topic} to the rule"
-        )),
-        None => finding,
+fn lost(matching: &Matching<'_>, count: usize) -> Finding {
+    let output = matching.rule.output_text();
+    let about = |what: &str| about_inputs(matching, FindingKind::MissingOutput, count, what);
+    if matching.recording.has_doubt() {
+        // The doubt about a guessed rule names the topic of dead letters already.
+        return about(&format!("not found in {output}"));
     }
-}
-
-fn vanished(matching: &Matching<'_>, inputs: &[Occurrence<'_>], at: Duration) -> Finding {
-    let traffic = matching.times.traffic;
-    let what = format!(
-        "lost: they were in {}, and have vanished",
-        matching.rule.output_text()
-    );
-    let has_restarted = traffic.faults.iter().any(|period| {
-        period.began <= at
-            && matches!(
-                period.fault,
-                Fault::Application(ServiceFault::Kill | ServiceFault::Stop | ServiceFault::Exit)
-            )
-    });
-    about_inputs(matching, FindingKind::MissingOutput, inputs.len(), &what)
-        .detail(format!(
-            "{}: first missing {}",
-            inputs[0],
-            describe_time(traffic, at)
-        ))
-        .with_advice(has_restarted.then_some(
-            "the service was restarted before that: does it empty its store when it starts?",
-        ))
-}
-
-fn stopped(matching: &Matching<'_>, inputs: &[Occurrence<'_>], time: Duration) -> Finding {
-    let traffic = matching.times.traffic;
-    let what = format!(
-        "not processed: the service runs, but has not consumed for {}",
-        format_seconds(time)
-    );
-    let finding = about_inputs(matching, FindingKind::StoppedConsumer, inputs.len(), &what)
-        .detail(story(&matching.times, inputs[0]));
-    let mut unread: BTreeSet<_> = inputs.iter().filter_map(|input| input.partition).collect();
-    unread.retain(|partition| {
-        traffic
-            .fetches
-            .iter()
-            .all(|fetch| fetch.partition != **partition)
-    });
-    if let Some(first) = unread.first() {
-        let names: Vec<_> = unread.iter().map(ToString::to_string).collect();
-        let hint = format!(
-            "if the service is meant to read one partition, test it with --topic {}:1",
-            first.topic
-        );
-        return finding.detail(format!(
-            "the service has never fetched {}; {hint}",
-            names.join(" and ")
-        ));
-    }
-    let refusal = last_refusal(traffic, traffic.now.saturating_sub(time + RECENT));
+    let mut finding = about(&format!("lost: never written to {output}"));
+    finding.details.extend(matching.recording.late_output().map(|topic| format!(
+        "after a fault, the service has also written to {topic}; if that is its dead-letter topic, add |{topic} to the rule"
+    )));
     finding
-        .with_advice(refusal.as_deref())
-        .detail("if an error ends the poll loop, exit or poll again; if the service only waits, raise --timeout")
 }
 
-/// The last request that the broker has refused, if that was after `since`.
-fn last_refusal(traffic: &Traffic, since: Duration) -> Option<String> {
-    traffic
-        .incidents
-        .iter()
-        .rev()
-        .find_map(|incident| match incident.kind {
-            IncidentKind::Error(api, code) if incident.at >= since => Some(format!(
-                "the broker last refused its {api} request with {}, at {}",
-                ErrorCode(code).name(),
-                format_seconds(incident.at)
-            )),
-            _ => None,
-        })
-}
-
-fn out_of_order(matching: &Matching<'_>, outputs: &[[Occurrence<'_>; 2]]) -> Finding {
-    let examples = outputs
-        .iter()
-        .map(|[earlier, later]| format!("{later} does not follow {earlier}"));
-    about_inputs(
-        matching,
-        FindingKind::OutOfOrder,
-        outputs.len(),
-        "out of order",
-    )
-    .examples(examples)
+fn hint_for_unread_partition(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> Option<String> {
+    let fetches = &matching.times.traffic.fetches;
+    let partitions: BTreeSet<_> = inputs.iter().filter_map(|input| input.partition).collect();
+    let unread = partitions
+        .into_iter()
+        .find(|partition| fetches.iter().all(|fetch| fetch.partition != **partition))?;
+    Some(format!(
+        "the service has never fetched {unread}; if the service is meant to read one partition, test it with --topic {}:1",
+        unread.topic
+    ))
 }
 
 fn wrong_amount(matching: &Matching<'_>, totals: Totals) -> Finding {
-    // Sums of fractions have rounding errors in their last digits.
-    let shown = |number: f64| (number * 1e6).round() / 1e6 + 0.0;
     let message = format!(
         "{} has changed by {}, but {} of {} should change it by {}",
         matching.rule.output_text(),
-        shown(totals.found),
+        format_amount(totals.found),
         format_count(totals.inputs, "record"),
         matching.rule.input,
-        shown(totals.expected),
+        format_amount(totals.expected),
     );
-    let advice = if totals.done() == 0 {
-        Some(
-            "no input has changed the amount as the rule expects: are the store and the sign of the rule right?",
-        )
-    } else if matching.times.traffic.faults.is_empty() {
-        Some(
-            "the amount is wrong even without a fault; this rule sums the column, so use => if you expect one row for each record",
-        )
-    } else {
-        let is_too_much = totals.found / totals.expected > 1.0;
-        is_too_much.then_some("Kafka can deliver a record again: store the id of each record, and change the amount only in the transaction that first stores the id")
-    };
     Finding::new(
         FindingKind::WrongAmount,
         &matching.rule.to_string(),
         message,
     )
-    .with_advice(advice)
 }
 
 fn about_inputs(matching: &Matching<'_>, kind: FindingKind, count: usize, what: &str) -> Finding {
@@ -258,21 +132,7 @@ fn of_aborted_input(matching: &Matching<'_>, outputs: &[Occurrence<'_>]) -> Find
     } else {
         FindingKind::AbortedInput
     };
-    let clients = &matching.times.traffic.clients;
-    let reads_committed = matching
-        .times
-        .traffic
-        .fetches
-        .iter()
-        .filter(|fetch| matching.recording.is_input(&fetch.partition))
-        .all(|fetch| clients[fetch.client].reads_committed);
-    let advice = if reads_committed {
-        "the input is in an aborted transaction; the consumer asks for read_committed, so its library returns aborted records all the same"
-    } else {
-        "the input is in an aborted transaction: set isolation.level=read_committed in the consumer"
-    };
     without_input(matching, kind, outputs)
-        .detail(advice)
         .detail("if no producer of the input uses transactions, add --allow aborted-input")
 }
 
@@ -286,122 +146,7 @@ fn without_input(
         format_count(outputs.len() as u64, "record"),
         rule.output_text()
     );
-    Finding::new(kind, &rule.to_string(), message).examples(outputs.iter().map(ToString::to_string))
-}
-
-fn repetition(times: &RecordTimes<'_>, [first, last]: &[Occurrence<'_>; 2]) -> String {
-    if last.partition.is_none() {
-        return last.to_string();
-    }
-    let sent = times
-        .acked_batch(*last)
-        .map(|batch| format!(", sent {}", describe_time(times.traffic, batch.sent)));
-    format!("{first}, again at {last}{}", sent.unwrap_or_default())
-}
-
-/// What happened to an input, in the order of time: its fetches, its commit, and the faults around them.
-fn story(times: &RecordTimes<'_>, input: Occurrence<'_>) -> String {
-    if input.partition.is_none() {
-        return input.to_string();
-    }
-    let fetch = times.fetches(input).next();
-    let commit = times.first_commit_past(input);
-    let mut events = Vec::new();
-    events.extend(fetch.map(|fetch| {
-        (
-            fetch.at,
-            format!("fetched by {}", times.traffic.clients[fetch.client].id),
-        )
-    }));
-    let again = times.fetches(input).skip(1).last();
-    events.extend(again.map(|fetch| (fetch.at, String::from("fetched again"))));
-    events.extend(commit.map(|commit| (commit.at, String::from("committed"))));
-    let rebalance = fetch.and_then(|fetch| times.rebalance_after(fetch));
-    events.extend(rebalance.map(|at| (at, String::from("rebalance"))));
-    let mut faults = times.traffic.faults.iter();
-    let related: Vec<_> = match (fetch, commit) {
-        (Some(_), _) if rebalance.is_some() => Vec::new(),
-        (Some(fetch), _) => times.faults_after(fetch).take(2).collect(),
-        (None, Some(commit)) => faults
-            .rfind(|period| period.began <= commit.at)
-            .into_iter()
-            .collect(),
-        (None, None) => Vec::new(),
-    };
-    events.extend(
-        related
-            .iter()
-            .map(|period| (period.began, describe_fault(&period.fault))),
-    );
-    let lost_by = again
-        .into_iter()
-        .flat_map(|fetch| times.faults_after(fetch).take(2));
-    events.extend(lost_by.map(|period| (period.began, describe_fault(&period.fault))));
-    events.sort();
-    events.dedup();
-    let mut parts = Vec::from_iter(fetch.is_none().then(|| String::from("never fetched")));
-    parts.extend(
-        events
-            .iter()
-            .map(|(at, what)| format!("{what} at {}", format_seconds(*at))),
-    );
-    format!("{input}: {}", parts.join(", "))
-}
-
-fn advice(repair: Repair) -> &'static str {
-    match repair {
-        Repair::CorrectTheRule => {
-            "no input has an output: are the topics and fields of the rule right?"
-        }
-        Repair::StartOffset => {
-            "the consumer skipped this record: check auto.offset.reset, calls of seek, and which offsets the service commits"
-        }
-        Repair::CommitLast => {
-            "commit only after the output was acknowledged: wait for each write, check its result, and then commit"
-        }
-        Repair::CommitExplicitOffsets => {
-            "commit only after the output was acknowledged; in librdkafka, auto commit and a plain commit() both commit every record that was polled, even an unfinished one"
-        }
-        Repair::NoAutoCommit => {
-            "commit only after the output was acknowledged; if the consumer uses auto commit, set enable.auto.commit=false"
-        }
-        Repair::OffsetsInTransaction => {
-            "commit the offsets within the transaction: see sendOffsetsToTransaction"
-        }
-        Repair::FlushOnRevoke => {
-            "when partitions are revoked, finish writing the outputs of their records before you commit"
-        }
-        Repair::FlushOnStop => "on SIGTERM, write all outputs before the last commit",
-        Repair::SeekAfterAbort => "if a transaction is aborted, seek back to the committed offsets",
-        Repair::AllAcks => {
-            "with acks=0, the producer does not learn that a write has failed: set acks=all"
-        }
-        Repair::SameKey => {
-            "Kafka keeps the order only within a partition: give each output the key of its input"
-        }
-        Repair::IdempotentWrite => {
-            "Kafka can deliver a record again: store its id under a unique constraint, and skip the write if the id is already there"
-        }
-        Repair::OneTransaction => {
-            "the service fetched this record again after its restart, but wrote no output; if it skips records that it has marked as seen, write the mark and the output in one transaction, or write the mark after the output"
-        }
-        Repair::RetryWrite => {
-            "if a write fails, repeat it or exit; do not commit its offset or a later one"
-        }
-        Repair::SkipOnlyBadRecord => "skip only the bad record, not the rest of its batch",
-        Repair::Outbox => {
-            "keep each record in an outbox table until Kafka has acknowledged it, and repeat a send that has failed or timed out. \
-             The test waits for each record only as long as --timeout says"
-        }
-        Repair::LockRows => {
-            "a relay repeats a row after a crash or a timeout, so its rule is usually '->' (at least once); \
-             if two instances have sent the same rows, lock the rows, for example with SELECT ... FOR UPDATE SKIP LOCKED"
-        }
-        Repair::Transactions => {
-            "'=>' (exactly once) needs Kafka transactions; if duplicates are acceptable, use '->' (at least once) in the rule"
-        }
-        Repair::Idempotence => "a later request can overtake a retry: set enable.idempotence=true",
-    }
+    Finding::new(kind, &rule.to_string(), message)
 }
 
 fn undecided(matching: &Matching<'_>, doubt: Doubt) -> Finding {

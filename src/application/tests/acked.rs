@@ -225,7 +225,7 @@ fn the_sequence_number_of_a_refused_batch_is_free_for_the_next_one() {
 }
 
 impl Recording {
-    fn ended(mut self, state: BatchState, connection: u64) -> Self {
+    pub(super) fn ended(mut self, state: BatchState, connection: u64) -> Self {
         self.traffic.transaction_ends.push(TransactionEnd {
             producer: ProducerEpoch { id: 1, epoch: 0 },
             is_commit: state == BatchState::Committed,

@@ -3,6 +3,7 @@
 
 mod acked;
 mod denials;
+mod explanations;
 mod recovery;
 mod rules;
 

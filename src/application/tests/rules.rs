@@ -21,11 +21,8 @@ fn the_check_reports_missing_output_if_a_service_loses_an_input_record() {
         .acked("a")
         .fault(APP_KILL)
         .finds(&[MissingOutput, EarlyCommit]);
-    let story = "fetched by <app> at 0.00 s, committed at 1.00 s, the service was killed at 3.00 s";
-    assert_eq!(
-        report.findings[0].details[0],
-        format!("in/0 offset 1 (\"b\"): {story}")
-    );
+    let record = report.explanation().unwrap().record.as_deref();
+    assert_eq!(record, Some("in/0 offset 1 (\"b\")"));
     let page = application_html(&report);
     assert!(page.contains("&lt;app&gt;") && !page.contains("<app>"));
 }
@@ -256,10 +253,21 @@ fn the_checker_accepts_duplicates_in_the_intermediate_topic_of_a_pipeline() {
 
 #[test]
 fn the_advice_for_a_lost_record_distinguishes_offset_commits_before_and_after_a_kill() {
-    let advice = |run: Run| run.finds(&[MissingOutput]).findings[0].details[1].clone();
+    let advice = |run: Run| {
+        run.finds(&[MissingOutput])
+            .explanation()
+            .unwrap()
+            .to_string()
+    };
     let behind = || fetched_two("in -> out").acked("a");
-    assert!(advice(behind().committed(2).fault(APP_KILL)).starts_with("commit only after"));
-    assert!(advice(behind().fault(APP_KILL).after(1).committed(2)).contains("skipped"));
+    let restarted = behind()
+        .fault(APP_KILL)
+        .after(1)
+        .fetched(2, 2)
+        .with(|run| run.traffic.fetches[1].connection = 1)
+        .committed(2);
+    assert!(advice(behind().committed(2).fault(APP_KILL)).contains("only then commit"));
+    assert!(advice(restarted).contains("began behind the record"));
 }
 
 #[test]
@@ -286,7 +294,7 @@ fn an_input_in_a_changelog_may_be_committed_before_its_output() {
 #[test]
 fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
     let assert_advice = |run: Run, advice| {
-        let details = run.report().findings[0].details.join("\n");
+        let details = run.report().explanation().unwrap().to_string();
         assert!(details.contains(advice), "{details}");
     };
     let lose_one = |run: Run| {
@@ -306,14 +314,14 @@ fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
         })
     };
 
-    assert_advice(lose_one(run()).fault(APP_KILL), "commit only after");
+    assert_advice(lose_one(run()).fault(APP_KILL), "only then commit");
     assert_advice(
         with_incident(IncidentKind::Rebalance),
         "partitions are revoked",
     );
     let aborted = with_incident(IncidentKind::Error(FaultApi::TxnOffsetCommit, 22))
         .with(|run| run.traffic.commits[0].transactional = true);
-    assert_advice(aborted, "seek back");
+    assert_advice(aborted, "back to its committed offset");
     let stopping = run().fault(Fault::Application(ServiceFault::Stop)).after(1);
     assert_advice(
         lose_one(stopping)
@@ -351,9 +359,10 @@ fn a_consumer_that_rebalances_for_30_seconds_without_a_commit_is_stuck() {
     let looping = |times| (0..times).fold(fetched_two("in -> out").acked("a"), rejoin);
     let report = looping(4).finds(&[FindingKind::RebalanceLoop, ConsumedAgain]);
     assert!(
-        report.findings[0]
-            .details
-            .concat()
+        report
+            .explanation()
+            .unwrap()
+            .to_string()
             .contains("max.poll.interval.ms")
     );
     looping(3).finds(&[Pending, ConsumedAgain]);
@@ -425,5 +434,11 @@ fn the_offsets_of_an_aborted_transaction_do_not_count_as_a_commit() {
         idle_since: commits[0].at,
         sent: commits[0].at,
     });
-    assert_eq!(recording.report().findings[0].marks, [commits[1].at]);
+    let report = recording.report();
+    let steps = &report.explanation().unwrap().steps;
+    let commit = steps
+        .iter()
+        .find(|step| step.text.contains("commits"))
+        .unwrap();
+    assert_eq!(commit.at.unwrap().duration(), commits[1].at);
 }

@@ -3,11 +3,12 @@
 
 use std::ops::Range;
 
-use chronik_report::Conclusion;
+use chronik_model::NodeId;
+use chronik_report::{Conclusion, Explanation};
 use serde::{Serialize, Serializer};
 
 use super::facts::HistoryIndex;
-use super::related_events;
+use super::{explanation, related_events};
 use crate::Invariant;
 use crate::history::{Expectation, History, Micros, ReplicaRead, TopicPartition, ValueId};
 
@@ -75,6 +76,8 @@ pub struct Violation {
     pub value: Option<String>,
     /// Related events, sorted by time.
     pub evidence: Vec<RelatedEvent>,
+    /// The few events that have decided the violation, and its cause.
+    pub explanation: Explanation,
     /// The command that repeats the scenario.
     pub repeat: String,
     /// The expectation that was not met, if this is about one.
@@ -92,6 +95,34 @@ pub struct RelatedEvent {
     #[serde(rename = "at_ms", serialize_with = "milliseconds")]
     pub at: Micros,
     pub what: String,
+    #[serde(skip)]
+    pub(crate) kind: EventKind,
+    /// The node that got the request, that a fault has hit, or that has become leader.
+    #[serde(skip)]
+    pub(crate) node: Option<NodeId>,
+    /// When the response came. It equals `at` for an event that is no request.
+    #[serde(skip)]
+    pub(crate) answered: Micros,
+}
+
+/// `value_offset` is the offset at which the response has the record of the violation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum EventKind {
+    Write {
+        is_acked: bool,
+    },
+    Read {
+        value_offset: Option<i64>,
+    },
+    /// The read of a whole replica, after the load.
+    Replica {
+        value_offset: Option<i64>,
+    },
+    Transaction,
+    Commit,
+    OffsetFetch,
+    Fault,
+    Leader,
 }
 
 #[expect(
@@ -240,13 +271,16 @@ impl<'a> ViolationLog<'a> {
         let partition = location
             .partition
             .map(|partition| history.name_of(partition));
+        let with_value = related_events::with_acked_value(history, location);
+        let evidence = related_events::find_related(history, with_value);
         self.anomalies.push(Violation {
             invariant: self.invariant,
             what: describe(partition.as_deref().unwrap_or_default()),
             partition,
             offset: location.offset,
             value: location.value.map(|value| value.to_string()),
-            evidence: related_events::find_related(history, location),
+            explanation: explanation::explain(history, self.invariant, with_value, &evidence),
+            evidence,
             repeat: history.header.repeat.clone(),
             expectation: None,
             needs_no_fault: history.faults.is_empty(),

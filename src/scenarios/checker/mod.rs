@@ -12,6 +12,7 @@
 //! else is "unknown".
 
 mod expected_loss;
+mod explanation;
 mod facts;
 mod findings;
 mod invariants;
@@ -22,6 +23,7 @@ pub(super) mod tests;
 
 use chronik_report::Conclusion;
 use facts::{HistoryIndex, PresenceOnReplicas};
+pub(crate) use findings::EventKind;
 use findings::ViolationLog;
 pub use findings::{
     CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Violation,

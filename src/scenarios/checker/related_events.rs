@@ -3,7 +3,7 @@
 //! These are the writes and reads of the affected record, commits and committed offsets of consumer
 //! groups, the faults at that time, and the leader of each epoch.
 
-use super::findings::{RelatedEvent, ViolationLocation};
+use super::findings::{EventKind, RelatedEvent, ViolationLocation};
 use crate::history::{
     Commit, CommitOutcome, CommittedOffset, History, Micros, ProduceAttempt, ProduceOutcome, Read,
     ReadAnswer, Records, TopicPartition, Transaction, TransactionOutcome, ValueId, millis,
@@ -14,11 +14,7 @@ const KEPT: usize = 8;
 
 /// Returns the recorded events that help explain an invariant violation at `location`, sorted by time. They include the
 /// writes and reads of the affected record, faults, and leader changes.
-pub(super) fn find_related(
-    history: &History,
-    mut location: ViolationLocation,
-) -> Vec<RelatedEvent> {
-    location.value = location.value.or_else(|| acked_at(history, location));
+pub(super) fn find_related(history: &History, location: ViolationLocation) -> Vec<RelatedEvent> {
     let mut found = writes(history, location);
     found.extend(reads(history, location));
     found.extend(transactions(history, location));
@@ -33,6 +29,17 @@ pub(super) fn find_related(
     found.extend(leaders(history, location.partition));
     found.sort();
     found
+}
+
+/// Gives a location without a value the one that was acknowledged at its offset.
+pub(super) fn with_acked_value(
+    history: &History,
+    location: ViolationLocation,
+) -> ViolationLocation {
+    ViolationLocation {
+        value: location.value.or_else(|| acked_at(history, location)),
+        ..location
+    }
 }
 
 fn acked_at(history: &History, place: ViolationLocation) -> Option<ValueId> {
@@ -72,6 +79,11 @@ fn write(
     };
     RelatedEvent {
         at: attempt.sent,
+        answered: attempt.answered,
+        kind: EventKind::Write {
+            is_acked: attempt.is_acked(),
+        },
+        node: Some(attempt.broker),
         what: format!(
             "{} sends {value} to {} for {} ({kind}); after {:.3} ms: {outcome}",
             attempt.client,
@@ -113,6 +125,13 @@ fn of_read(history: &History, read: &Read, place: ViolationLocation) -> RelatedE
     };
     RelatedEvent {
         at: read.sent,
+        answered: read.answered,
+        kind: EventKind::Read {
+            value_offset: read
+                .records()
+                .and_then(|records| offset_of(records, place.value)),
+        },
+        node: Some(read.broker),
         what: format!(
             "{} reads {} from offset {} at {}: {result}",
             read.client,
@@ -153,6 +172,11 @@ fn transactions(history: &History, place: ViolationLocation) -> Vec<RelatedEvent
         let what = format!("{node} returns {value} at offset {offset} of {name} as committed");
         Some(RelatedEvent {
             at: read.answered,
+            answered: read.answered,
+            kind: EventKind::Read {
+                value_offset: Some(offset),
+            },
+            node: Some(node),
             what,
         })
     });
@@ -167,6 +191,9 @@ fn of_transaction(history: &History, transaction: &Transaction) -> RelatedEvent 
     };
     RelatedEvent {
         at: transaction.sent,
+        answered: transaction.sent,
+        kind: EventKind::Transaction,
+        node: None,
         what: format!(
             "{} ends its transaction for offsets {}..{} of {}: {outcome}",
             transaction.client,
@@ -222,6 +249,9 @@ fn of_commit(history: &History, commit: &Commit) -> RelatedEvent {
     };
     RelatedEvent {
         at: commit.sent,
+        answered: commit.answered,
+        kind: EventKind::Commit,
+        node: Some(commit.broker),
         what: format!(
             "{} commits offset {} of {} for group {} in generation {} at {}: {outcome} at {}",
             commit.client,
@@ -239,6 +269,9 @@ fn of_committed(history: &History, committed: &CommittedOffset) -> RelatedEvent 
     let offset = committed.offset.map(|offset| offset.to_string());
     RelatedEvent {
         at: committed.sent,
+        answered: committed.answered,
+        kind: EventKind::OffsetFetch,
+        node: Some(committed.broker),
         what: format!(
             "{} asks {} for the committed offset of group {} in {}: {} at {}",
             committed.client,
@@ -260,6 +293,11 @@ fn replicas(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
         .take(KEPT)
         .map(|replica| RelatedEvent {
             at: replica.ended,
+            answered: replica.ended,
+            kind: EventKind::Replica {
+                value_offset: offset_of(&replica.records, place.value),
+            },
+            node: Some(replica.node),
             what: format!(
                 "{}'s replica of {} was read from offset {} to {}: {}",
                 replica.node,
@@ -321,9 +359,17 @@ fn faults(history: &History, from: Option<Micros>, to: Option<Micros>) -> Vec<Re
         .flat_map(|fault| {
             let began = (fault.began.at, format!("fault begins: {fault}"));
             let ended = fault.ended.map(|at| (at, format!("fault ends: {fault}")));
-            std::iter::once(began).chain(ended)
+            std::iter::once(began)
+                .chain(ended)
+                .map(|(at, what)| RelatedEvent {
+                    at,
+                    what,
+                    kind: EventKind::Fault,
+                    node: fault.began.nodes.first().copied(),
+                    answered: at,
+                })
         });
-    lines.map(|(at, what)| RelatedEvent { at, what }).collect()
+    lines.collect()
 }
 
 /// Returns each change of a partition's leader or epoch, as first reported by any node.
@@ -341,6 +387,9 @@ fn leaders(history: &History, partition: Option<TopicPartition>) -> Vec<RelatedE
         let leader = seen.leader.map(|leader| leader.to_string());
         lines.push(RelatedEvent {
             at: answer.at,
+            answered: answer.at,
+            kind: EventKind::Leader,
+            node: seen.leader,
             what: format!(
                 "{} reports {} as leader of {} in epoch {}",
                 answer.node,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_model::Invariant;
+use chronik_report::Explanation;
 
 use super::RunReport;
 use crate::checker::{Violation, by_importance};
@@ -17,6 +18,8 @@ pub(super) struct ShownDefects(BTreeSet<String>);
 pub(super) struct Failures {
     /// The most important first.
     pub described: Vec<String>,
+    /// That of the first one, if it has any steps.
+    pub explanation: Option<Explanation>,
     /// The wait that has ended a failed run, if it is no violation itself.
     pub unjudged_ending: Option<String>,
     /// The names of the checks that also fail without a fault.
@@ -44,7 +47,11 @@ impl ShownDefects {
                 violation.needs_no_fault,
             )
         });
-        let mut failures = Failures::default();
+        let explanation = violations.first().map(|first| first.explanation.clone());
+        let mut failures = Failures {
+            explanation: explanation.filter(|explanation| !explanation.steps.is_empty()),
+            ..Failures::default()
+        };
         if violations.first().is_some_and(|first| !is_ending(first)) {
             failures.unjudged_ending = run.ending.as_ref().and_then(describe_ending);
         }

@@ -1,8 +1,6 @@
 //! The report as JUnit XML. Each run of a scenario is a test suite, each invariant is a test case, and each metric is a
 //! property. An invariant that does not apply is skipped.
 
-use std::fmt::Write as _;
-
 use chronik_report::Conclusion;
 use chronik_report::junit::{self, Case, Suite};
 
@@ -117,10 +115,11 @@ fn violations(invariant: &InvariantReport) -> String {
 }
 
 fn violation_text(violation: &Violation) -> String {
-    let mut text = format!("{}\n", violation.what);
-    for evidence in &violation.evidence {
-        let _infallible = writeln!(text, "  {}  {}", evidence.at, evidence.what);
-    }
-    let _infallible = writeln!(text, "  repeat: {}", violation.repeat);
-    text
+    let Violation {
+        what,
+        explanation,
+        repeat,
+        ..
+    } = violation;
+    format!("{what}\n{explanation}repeat: {repeat}\n")
 }

@@ -5,7 +5,7 @@
 
 use chronik_model::SyncMode;
 use chronik_model::engine::Engine;
-use chronik_report::Conclusion;
+use chronik_report::{Conclusion, Explanation};
 
 use super::failures::{Failures, ShownDefects};
 use super::model::{Report, RunReport, ScenarioReport, SkippedScenario};
@@ -165,6 +165,8 @@ const REASON: usize = 160;
 const FIRST_REASON: usize = 800;
 /// Number of failures that are listed below the first one.
 const MORE_FAILURES: usize = 6;
+/// With its indent, an explanation fits into 80 columns.
+const EXPLANATION_COLUMNS: usize = 74;
 
 fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
     let conclusion = scenario.conclusion();
@@ -182,6 +184,11 @@ fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
     if conclusion != Conclusion::Pass && run.header.minimum.faults > 0 && run.faults.is_empty() {
         lines.push(aside("no fault was injected: the run ended before it"));
     }
+    let explanation = failures
+        .explanation
+        .iter()
+        .filter(|_| conclusion == Conclusion::Fail);
+    lines.extend(explanation.flat_map(explanation_lines));
     let ending = failures.unjudged_ending.as_deref();
     lines.extend(ending.map(|text| aside(&shortened(text, FIRST_REASON))));
     lines.extend(other_failures(failures).iter().map(|line| aside(line)));
@@ -200,6 +207,20 @@ fn scenario(scenario: &ScenarioReport, failures: &Failures) -> Vec<Line> {
         lines.push(aside(&format!("repeat: {repeat}")));
     }
     lines
+}
+
+fn explanation_lines(explanation: &Explanation) -> impl Iterator<Item = Line> {
+    explanation
+        .rows(EXPLANATION_COLUMNS)
+        .into_iter()
+        .map(|row| {
+            let style = if row.is_marked {
+                SpanStyle::Bad
+            } else {
+                SpanStyle::Plain
+            };
+            aside(&row.label).and(style, one_line(&row.text))
+        })
 }
 
 /// One line for each failure besides the first one.

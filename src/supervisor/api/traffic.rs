@@ -84,6 +84,9 @@ pub struct Client {
     pub id: String,
     pub software: Option<String>,
     pub groups: BTreeSet<String>,
+    /// The first assignor in its last JoinGroup request. It reveals some libraries that do not name themselves.
+    #[serde(default)]
+    pub assignor: Option<String>,
     /// The time of its last fetch or accepted heartbeat.
     pub last_active: Option<Duration>,
     /// The last successful response to each kind of request.

@@ -6,6 +6,7 @@ mod postgres;
 mod protocol;
 mod refusal;
 mod relay;
+mod summary;
 
 use std::cmp::Reverse;
 use std::ops::Range;

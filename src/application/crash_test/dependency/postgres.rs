@@ -125,7 +125,7 @@ impl PostgresSession {
     }
 
     /// The text of the statements that these bytes of the client send, prepare or bind.
-    pub(super) fn statements_in(&self, bytes: &[u8]) -> String {
+    pub(super) fn statements_in(&self, bytes: &[u8]) -> Vec<String> {
         let mut rest = BytesMut::from(bytes);
         let statement_of = |message: BytesMut| match message[0] {
             MESSAGE_TYPE_BYTE_QUERY => Some(decode::<Query>(&message)?.query),
@@ -409,8 +409,8 @@ mod tests {
         let parse = Parse::new(name.clone(), "update totals".into(), Vec::new());
         send(&mut session, &encoded(&parse));
         let bind = Bind::new(None, name, Vec::new(), Vec::new(), Vec::new());
-        assert_eq!(session.statements_in(&encoded(&bind)), "update totals");
-        assert_eq!(session.statements_in(&parse_and_bind("commit")), "commit");
+        assert_eq!(session.statements_in(&encoded(&bind)), ["update totals"]);
+        assert_eq!(session.statements_in(&parse_and_bind("commit")), ["commit"]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use bytes::BytesMut;
 use regex::Regex;
 
 use super::postgres::PostgresSession;
+use super::summary::{path_of, statement_kinds};
 
 const UNAVAILABLE: &[u8] =
     b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: text/plain\r\nContent-Length: 24\r\n\
@@ -70,10 +71,31 @@ impl Conversation {
     pub(super) fn shape(&self, bytes: &[u8]) -> String {
         let text = match self {
             _ if bytes.starts_with(TLS_DATA) => String::new(),
-            Self::Postgres(session) => session.statements_in(bytes),
+            Self::Postgres(session) => session.statements_in(bytes).concat(),
             _ => http_request_line(bytes).unwrap_or_else(|| readable_text(bytes)),
         };
         without_values(&text)
+    }
+
+    /// See [`DependencyRequest::summary`](crate::service_history::DependencyRequest::summary).
+    pub(super) fn summary(&self, bytes: &[u8]) -> String {
+        match self {
+            Self::Postgres(session) => {
+                let statements = session.statements_in(bytes);
+                let mut kinds: Vec<_> = statements
+                    .iter()
+                    .flat_map(|sql| statement_kinds(sql))
+                    .collect();
+                kinds.dedup();
+                kinds.join(", ")
+            }
+            Self::Other => String::new(),
+            Self::New | Self::Http | Self::RejectedHttp => {
+                let line = http_request_line(bytes).unwrap_or_default();
+                line.split_once(' ')
+                    .map_or_default(|(method, target)| format!("{method} {}", path_of(target)))
+            }
+        }
     }
 
     pub(super) fn request(&mut self, bytes: &[u8], interference: Interference<'_>) -> Forwarded {

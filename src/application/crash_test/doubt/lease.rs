@@ -155,8 +155,8 @@ fn has_stopped_polling(harness: &Harness<'_>) -> bool {
     let relays = harness.relays();
     let relays_all_servers = knows_servers && !relays.is_empty() && watch.servers.is_empty();
     let idle_time = harness.plan().timeout * 4 / 5;
-    let mut message_times = relays.iter().flat_map(DependencyRelay::message_times);
-    relays_all_servers && message_times.all(|at| at.elapsed() > idle_time)
+    let mut idle_times = relays.iter().filter_map(DependencyRelay::idle_time);
+    relays_all_servers && idle_times.all(|time| time > idle_time)
 }
 
 #[cfg(test)]

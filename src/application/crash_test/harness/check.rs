@@ -80,7 +80,8 @@ impl Harness<'_> {
             let has_other_writer = inputs > *fed.get_or_insert(inputs);
             let defect = self.checker.new_defect(&report);
             self.checker.recording = report.recording;
-            if let Some(defect) = defect {
+            if let Some(mut defect) = defect {
+                defect.explain(&ApplicationReport::new(self.recording_with_history()));
                 return Err(RoundEnd::Defect(Box::new(defect)));
             }
             if let Some(status) = status {

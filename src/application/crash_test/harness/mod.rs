@@ -108,8 +108,11 @@ impl<'a> Harness<'a> {
         plan: CrashTestPlan,
         testbed: Testbed<'a>,
     ) -> Result<Self, CrashTestError> {
-        let uptime = testbed.environment.traffic().await?.now;
+        // The uptime in the response is already old when it arrives, by more than the time between two steps of a service.
+        let started_ms = testbed.environment.traffic().await?.started_ms;
+        let started = Duration::from_millis(started_ms.unsigned_abs());
         let now = Instant::now();
+        let cluster_started = now - testbed.environment.unix_time().saturating_sub(started);
         Ok(Self {
             checker: Checker::new(&plan.options),
             plan,
@@ -117,14 +120,14 @@ impl<'a> Harness<'a> {
             launcher: testbed.launcher,
             feed: testbed.feed_command.map_or_default(Feed::of_command),
             relays: testbed.relays,
-            instances: Instances::default(),
+            instances: Instances::new(cluster_started),
             profile: ServiceProfile::default(),
             round_notes: RoundNotes::default(),
             server_watch: testbed.server_watch,
             requested_topics: RequestedTopics::default(),
             activity: Activity::default(),
             before_start: Activity::default(),
-            cluster_started: now - uptime,
+            cluster_started,
             first_connected: now,
             next_record: now,
             waiting_for: watch::Sender::new(REACTION.into()),

@@ -10,9 +10,11 @@ use nix::sys::signal::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::{Harness, Load, TICK};
+use crate::Recording;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::instances::Age;
+use crate::service_history::{InstanceLife, ServiceHistory};
 
 impl Harness<'_> {
     /// Starts one more instance, and does not wait for it.
@@ -21,7 +23,13 @@ impl Harness<'_> {
         let number = self.instances.next_number();
         self.mark(&format!("start of instance {number}"));
         let awaited = self.waiting_for.send_replace("the command to start".into());
-        self.instances.add(self.launcher.start(number).await?);
+        let life = InstanceLife {
+            number,
+            earlier_connections: self.before_start.connections,
+            started: self.cluster_started.elapsed(),
+            ended: None,
+        };
+        self.instances.add(self.launcher.start(number).await?, life);
         self.waiting_for.send_replace(awaited);
         Ok(())
     }
@@ -53,6 +61,24 @@ impl Harness<'_> {
         };
         self.wait_for("the service to start", load, Self::has_started)
             .await
+    }
+
+    /// The input of the last complete check, with what the test had seen of the service by then.
+    pub(crate) fn recording_with_history(&self) -> Recording {
+        let recording = &self.checker.recording;
+        let mut requests: Vec<_> = std::iter::zip(&self.plan.dependencies, &self.relays)
+            .flat_map(|(dependency, relay)| relay.requests(dependency.port, self.cluster_started))
+            .filter(|request| request.sent <= recording.traffic.now)
+            .collect();
+        requests.sort_by_key(|request| request.sent);
+        Recording {
+            service: ServiceHistory {
+                instances: self.instances.lives().to_vec(),
+                requests,
+                log: Vec::new(),
+            },
+            ..recording.clone()
+        }
     }
 
     /// Kills all instances. Fails if a client stays connected.

@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::AT_LEAST_ONCE;
@@ -18,6 +19,7 @@ use super::service::{ModelService, ServiceInstance};
 use crate::crash_test::CrashTestError;
 use crate::crash_test::instances::{Age, Instances};
 use crate::crash_test::launcher::{Launcher, Process};
+use crate::service_history::InstanceLife;
 
 struct ModelProcess {
     task: RefCell<JoinSet<()>>,
@@ -80,11 +82,17 @@ fn exit_status(ended: Result<(), tokio::task::JoinError>) -> ExitStatus {
 #[tokio::test(start_paused = true)]
 async fn an_exit_removes_all_members_unless_the_exited_instance_has_known_members() {
     let service = AT_LEAST_ONCE.service();
+    let life = |number| InstanceLife {
+        number,
+        earlier_connections: 0,
+        started: Duration::ZERO,
+        ended: None,
+    };
     for older_member in [Some("older".to_owned()), None] {
-        let mut instances = Instances::default();
-        instances.add(service.start(1).await.unwrap());
+        let mut instances = Instances::new(Instant::now());
+        instances.add(service.start(1).await.unwrap(), life(1));
         instances.assign_to_newest(older_member.clone());
-        instances.add(service.start(2).await.unwrap());
+        instances.add(service.start(2).await.unwrap(), life(2));
         instances.assign_to_newest(["newer".to_owned()]);
 
         instances.signal(Age::Older, Signal::SIGKILL).await.unwrap();

@@ -133,7 +133,9 @@ fn mistakes_at_errors() -> Vec<(String, Subject)> {
         .collect()
 }
 
-async fn assert_only_the_mistake_fails(cases: Vec<(String, Subject)>) {
+/// Returns each case with the cause that its report names.
+async fn assert_only_the_mistake_fails(cases: Vec<(String, Subject)>) -> Vec<String> {
+    let mut lines = Vec::new();
     for (round, faulty) in cases {
         let correct = Subject {
             mistake: None,
@@ -147,13 +149,23 @@ async fn assert_only_the_mistake_fails(cases: Vec<(String, Subject)>) {
                 ["pass", expected],
                 "{round}, {subject:?}: {why:?}"
             );
+            if let Some(mistake) = subject.mistake {
+                let cause = report.explanation().unwrap().cause.as_deref();
+                lines.push(format!(
+                    "{round}, {mistake:?}\n  {}",
+                    cause.unwrap_or("no cause")
+                ));
+            }
         }
     }
+    lines
 }
 
+/// The model records no refused batch, so an ignored error of a send gets a less exact cause than with a real relay.
 #[tokio::test(start_paused = true)]
-async fn each_common_mistake_fails_its_round() {
-    assert_only_the_mistake_fails(common_mistakes()).await;
+async fn each_common_mistake_fails_its_round_with_its_cause() {
+    let causes = assert_only_the_mistake_fails(common_mistakes()).await;
+    insta::assert_snapshot!(causes.join("\n"));
 }
 
 #[tokio::test(start_paused = true)]

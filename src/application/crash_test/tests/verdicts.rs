@@ -47,7 +47,7 @@ async fn a_consumer_that_has_stopped_in_a_living_process_fails() {
         .with(Mistake::StopsPolling)
         .test(&["failed-write"])
         .await;
-    assert_fails_with(&report, FindingKind::StoppedConsumer, "poll loop");
+    assert_fails_with(&report, FindingKind::StoppedConsumer, "go on polling");
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,7 +68,7 @@ async fn a_balance_that_is_too_high_or_too_low_fails() {
     assert_fails_with(
         &report,
         FindingKind::WrongAmount,
-        "can deliver a record again",
+        "processed again after a fault",
     );
     let report = BALANCE
         .with(Mistake::IgnoresFailedWrites)

@@ -1,18 +1,34 @@
 //! The file that has the output of all instances of the service.
 
+use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use chronik_application::LogLine;
 
 use crate::cli::commands::verdict::{PAGE, set_aside};
 
 const NAME: &str = "service.log";
-/// A report has this much of the end of the service's output.
-const OUTPUT_BYTES: u64 = 64 << 10;
+/// A report has this much of the end of the service's output. The test may wait a minute for a missing record, and the
+/// lines about that record should still be there.
+const OUTPUT_BYTES: u64 = 2 << 20;
+/// The service writes to the file itself, so that the test never blocks it. Each line gets the time of the first look that
+/// has found it.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+
+/// Each length that the file was seen to have, with the time of that look. Only the part for [`OUTPUT_BYTES`] is kept.
+type Lengths = Mutex<VecDeque<(u64, SystemTime)>>;
 
 pub(super) struct ServiceLog {
     pub path: PathBuf,
     pub file: File,
+    lengths: Arc<Lengths>,
+    _stop_watching_on_drop: mpsc::Sender<()>,
 }
 
 impl ServiceLog {
@@ -40,21 +56,60 @@ impl ServiceLog {
             .read(true)
             .append(true)
             .open(&path)?;
-        Ok(Self { path, file })
+        let lengths = Arc::default();
+        let watched = file.try_clone()?;
+        let shared = Arc::clone(&lengths);
+        let (stop, stopped) = mpsc::channel();
+        std::thread::Builder::new().spawn(move || watch_length(&watched, &shared, &stopped))?;
+        Ok(Self {
+            path,
+            file,
+            lengths,
+            _stop_watching_on_drop: stop,
+        })
     }
 
     /// The last lines, without colors.
     pub(super) fn tail(&self) -> io::Result<Vec<String>> {
-        let mut file = &self.file;
-        let mut bytes = Vec::new();
-        file.seek(SeekFrom::Start(
-            file.metadata()?.len().saturating_sub(OUTPUT_BYTES),
-        ))?;
-        file.take(OUTPUT_BYTES).read_to_end(&mut bytes)?;
-        let text = String::from_utf8_lossy(&bytes);
-        Ok(console::strip_ansi_codes(&text)
-            .lines()
-            .map(str::to_owned)
+        Ok(self
+            .timed_tail(0)?
+            .into_iter()
+            .map(|line| line.text)
             .collect())
+    }
+
+    /// The last lines, with times that count from `started_ms` after the Unix epoch.
+    pub(super) fn timed_tail(&self, started_ms: i64) -> io::Result<Vec<LogLine>> {
+        let length = self.file.metadata()?.len();
+        let mut end = length.saturating_sub(OUTPUT_BYTES);
+        let mut bytes = vec![0; (length - end) as usize];
+        self.file.read_exact_at(&mut bytes, end)?;
+        let started = UNIX_EPOCH + Duration::from_millis(started_ms.unsigned_abs());
+        let lengths = self.lengths.lock().unwrap_or_else(PoisonError::into_inner);
+        let lines = bytes.split_inclusive(|byte| *byte == b'\n').map(|line| {
+            end += line.len() as u64;
+            let look = lengths.get(lengths.partition_point(|(length, _)| *length < end));
+            let seen = look.map_or_else(SystemTime::now, |(_, time)| *time);
+            LogLine {
+                at: seen.duration_since(started).unwrap_or_default(),
+                text: console::strip_ansi_codes(String::from_utf8_lossy(line).trim_end())
+                    .into_owned(),
+            }
+        });
+        Ok(lines.collect())
+    }
+}
+
+fn watch_length(file: &File, lengths: &Lengths, stopped: &mpsc::Receiver<()>) {
+    while stopped.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout)
+        && let Ok(metadata) = file.metadata()
+    {
+        let length = metadata.len();
+        let mut lengths = lengths.lock().unwrap_or_else(PoisonError::into_inner);
+        if lengths.back().is_none_or(|(last, _)| *last < length) {
+            lengths.push_back((length, SystemTime::now()));
+            let outdated = lengths.partition_point(|(old, _)| old + OUTPUT_BYTES < length);
+            lengths.drain(..outdated);
+        }
     }
 }

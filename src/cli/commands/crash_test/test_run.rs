@@ -118,7 +118,12 @@ async fn test(printer: &Printer, test_run: &TestRun) -> Result<ApplicationReport
         .map_err(|source| args.log_failure(&source))?;
     let command = CommandSpec {
         words: args.command.clone(),
-        variables: run::variables(&spec),
+        // Python keeps its output in a buffer if that goes to a file, and a kill would lose the lines that explain a failure.
+        variables: [
+            run::variables(&spec),
+            vec![("PYTHONUNBUFFERED".into(), "1".into())],
+        ]
+        .concat(),
         stdout: StdoutTarget::File(stdout),
         group: ProcessGroup::New,
     };
@@ -161,8 +166,11 @@ impl TestRun {
                     .filter(|worst| worst.status.blames_the_fault())
                     .map(RoundResult::narrowest),
             );
-            result.output = self.log.tail().unwrap_or_default();
         }
+        recording.service.log = self
+            .log
+            .timed_tail(recording.traffic.started_ms)
+            .unwrap_or_default();
         recording
     }
 }

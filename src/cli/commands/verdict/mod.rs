@@ -1,12 +1,13 @@
 //! `verdict`: checks what the clients of a running cluster have done. `run` ends with the same check.
 
+mod evidence;
 mod file;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_application::CheckError;
-use chronik_application::finding::{FindingKind, Severity};
+use chronik_application::finding::{Finding, FindingKind, Severity};
 use chronik_application::report::{
     ApplicationReport, NOT_VISIBLE, application_html, application_junit,
 };
@@ -25,11 +26,14 @@ use crate::cli::output::environment;
 use crate::cli::output::outcome::{CommandResult, Exit, Failure, FailureCode, Outcome, error_of};
 use crate::cli::output::printer::Printer;
 use crate::cli::output::render::Style;
+use crate::cli::output::render::explanation::{explanation_lines, labeled_rows};
 
 const RECORDING: &str = "recording.msgpack";
 /// The variable that has the database of a rule, unless the rule or `--dependency` names another.
 pub(crate) const DATABASE_URL: &str = "DATABASE_URL";
 const JUNIT: &str = "junit.xml";
+/// Of the facts and the findings of a section.
+const INDENT: &str = "    ";
 pub(crate) const PAGE: &str = "report.html";
 
 #[derive(Debug, clap::Args)]
@@ -63,6 +67,12 @@ pub(crate) struct Args {
     cluster: ClusterNameArgs,
     #[command(flatten)]
     verdict: VerdictArgs,
+    /// For the test libraries: describe the cluster after a failed test, and write a report to this directory
+    #[arg(long, value_name = "DIR", hide = true)]
+    evidence: Option<PathBuf>,
+    /// When that test began, in milliseconds since the Unix epoch
+    #[arg(long, value_name = "MS", hide = true, default_value_t = 0)]
+    since_ms: i64,
 }
 
 #[derive(Debug, clap::Args)]
@@ -137,6 +147,12 @@ impl VerdictArgs {
 pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
     if let Some(path) = &args.file {
         return file::check(printer, path);
+    }
+    if let Some(directory) = &args.evidence {
+        let cluster = args.cluster.choose(printer)?;
+        let evidence =
+            evidence::collect(&cluster, args.verdict.options(), directory, args.since_ms);
+        return block_on(evidence);
     }
     args.verdict.remove_old_report()?;
     let report = block_on(check(
@@ -294,6 +310,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
         "partial": report.is_partial_pass(),
         "repeat": crash_test.map(|test| &test.repeat),
         "findings": report.findings,
+        "explanation": report.explanation(),
         "faults": faults.collect::<Value>(),
         "not_visible": NOT_VISIBLE,
         "report": page,
@@ -304,29 +321,25 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
 /// Names and keys come from clients, so their control characters are escaped.
 fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String {
     let mut lines = vec![style.magenta("YOUR APPLICATION")];
+    let mut shown_causes = Vec::new();
     for section in report.sections() {
         lines.push(format!("  {}", style.bold(&escape(&section.title))));
-        lines.extend(
-            section
-                .facts
-                .iter()
-                .map(|(label, text)| format!("    {label:<10} {}", escape(text))),
-        );
-        for finding in section.findings {
-            let label = format!("{:<10}", finding.severity.label());
-            let label = if finding.severity == Severity::Error {
-                style.red(&label)
-            } else {
-                style.yellow(&label)
-            };
-            lines.push(format!("    {label} {}", escape(&finding.headline())));
+        for (label, text) in &section.facts {
+            let rows = labeled_rows(label, text, INDENT, style);
             lines.extend(
-                finding
-                    .details
-                    .iter()
-                    .map(|detail| format!("      {}", escape(detail))),
+                rows.iter()
+                    .map(|row| format!("{INDENT}{}{}", row.label, row.text)),
             );
         }
+        for finding in section.findings {
+            lines.extend(finding_lines(finding, &mut shown_causes, style));
+        }
+        // A command is never wrapped, so that it can be copied.
+        lines.extend(
+            section
+                .repeat
+                .map(|command| format!("    {:<10} {}", "repeat", escape(&command))),
+        );
     }
     // The HTML report of `crash-test` has the limits that hold for every service.
     if report.recording.crash_test.is_none() {
@@ -347,6 +360,38 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
     };
     lines.push(page.map_or(word.clone(), |page| format!("{word}   {page}")));
     lines.join("\n")
+}
+
+/// A finding that decides the verdict has its explanation, unless an earlier finding has shown the same cause.
+fn finding_lines<'a>(
+    finding: &'a Finding,
+    shown_causes: &mut Vec<&'a Option<String>>,
+    style: Style,
+) -> Vec<String> {
+    let paint = |label: &str| match finding.severity {
+        Severity::Error => style.red(label),
+        _ => style.yellow(label),
+    };
+    let mut lines: Vec<_> =
+        labeled_rows(finding.severity.label(), &finding.headline(), INDENT, style)
+            .iter()
+            .map(|row| format!("{INDENT}{}{}", paint(&row.label), row.text))
+            .collect();
+    let explanation = finding
+        .explanation
+        .as_ref()
+        .filter(|_| finding.severity <= Severity::Unknown);
+    if let Some(explanation) = explanation.filter(|new| !shown_causes.contains(&&new.cause)) {
+        shown_causes.push(&explanation.cause);
+        lines.extend(explanation_lines(explanation, INDENT, style));
+    }
+    lines.extend(
+        finding
+            .details
+            .iter()
+            .map(|detail| format!("      {}", escape(detail))),
+    );
+    lines
 }
 
 /// What a reader of the last line would otherwise take for checked.

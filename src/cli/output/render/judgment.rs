@@ -10,11 +10,12 @@ use chronik_scenarios::checker::{
 use chronik_scenarios::history::Header;
 use chronik_supervisor::escape;
 
+use super::explanation::explanation_lines;
 use super::{Style, Table};
 
-/// Number of violations per invariant that are shown with their evidence. The JSON output has the
-/// evidence of all listed violations.
-const EXPLAINED: usize = 2;
+/// Number of violations per invariant that are explained. The JSON output explains all listed
+/// violations.
+const EXPLAINED: usize = 1;
 
 /// Formats a check report for the terminal: headline, table of invariants, counts and any violations.
 pub(crate) fn format_report(header: &Header, report: &CheckReport, style: Style) -> String {
@@ -143,10 +144,7 @@ fn name(violation: &Violation, style: Style) -> String {
 
 fn explain(violation: &Violation, style: Style) -> String {
     let mut lines = vec![name(violation, style)];
-    lines.extend(violation.evidence.iter().map(|evidence| {
-        let at = style.dim(&format!("{:>12.3} ms", evidence.at.0 as f64 / 1e3));
-        format!("  {at}  {}", escape(&evidence.what))
-    }));
+    lines.extend(explanation_lines(&violation.explanation, "  ", style));
     let repeat = escape(&violation.repeat);
     lines.push(format!("  {} {repeat}", style.cyan("repeat:")));
     lines.join("\n")

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 mod document;
+pub(crate) mod explanation;
 pub(crate) mod hits;
 pub(crate) mod judgment;
 pub(crate) mod progress;

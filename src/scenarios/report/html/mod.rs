@@ -13,7 +13,7 @@ use timeline::timelines;
 
 use super::model::{Report, RunReport, ScenarioReport};
 use super::text::{count_with_noun, format_value, seconds, title};
-use crate::checker::{Counts, InvariantReport, InvariantResult, Violation};
+use crate::checker::{Counts, EventKind, InvariantReport, InvariantResult, Violation};
 use crate::metrics::{Distribution, Metric, Unit};
 
 const SCRIPT: &str = include_str!("page.js");
@@ -252,13 +252,34 @@ fn tiles(scenario: &ScenarioReport) -> Markup {
         h3 { "Metrics" }
         div.tiles {
             @for (metric, distribution) in seen {
-                @if let Some(distribution) = distribution { (tile(scenario, metric, &distribution)) }
+                @if let Some(distribution) = distribution && !is_repetition(scenario, metric) { (tile(scenario, metric, &distribution)) }
             }
         }
         @if !unseen.is_empty() {
             p.aside { "Not measured: " (unseen.join(", ")) "." }
         }
     }
+}
+
+/// Whether the metric of each run is its number of acknowledged records, or the same interval as an earlier metric.
+fn is_repetition(scenario: &ScenarioReport, metric: Metric) -> bool {
+    scenario.runs.iter().all(|run| {
+        let interval = |metric| {
+            run.metrics
+                .measured_interval(metric)
+                .map(|interval| (interval.from, interval.to))
+        };
+        let mut earlier = Metric::ALL.into_iter().take_while(|other| *other != metric);
+        match metric.unit() {
+            Unit::Count => {
+                run.metrics.value(metric).map(|count| count as u64) == run.check.counts.acked
+            }
+            Unit::Millis => {
+                interval(metric).is_some()
+                    && earlier.any(|other| interval(other) == interval(metric))
+            }
+        }
+    })
 }
 
 fn tile(scenario: &ScenarioReport, metric: Metric, distribution: &Distribution) -> Markup {
@@ -323,8 +344,8 @@ fn checks(run: &RunReport) -> Markup {
         }
         @if run.check.violations().next().is_some() {
             h3 { "Violations" }
-            @for (number, violation) in run.check.violations().enumerate() {
-                (violation_section(violation, number < 2))
+            @for violation in run.check.violations() {
+                (violation_section(violation))
             }
         }
     }
@@ -365,15 +386,15 @@ fn grouped(number: u64) -> String {
         .join("\u{202f}")
 }
 
-fn violation_section(violation: &Violation, open: bool) -> Markup {
+fn violation_section(violation: &Violation) -> Markup {
     html! {
-        details.example open[open] {
+        details.example {
             summary { span.invariant { (violation.invariant) } " " (violation.what) }
             (place(violation))
             @if !violation.evidence.is_empty() {
                 ol.evidence {
                     @for evidence in &violation.evidence {
-                        li class=(kind(&evidence.what)) {
+                        li.fault[evidence.kind == EventKind::Fault].leader[evidence.kind == EventKind::Leader] {
                             time { (evidence.at) } span { (evidence.what) }
                         }
                     }
@@ -397,18 +418,6 @@ fn place(violation: &Violation) -> Markup {
                 @if let Some(value) = value { span { (name) " " code { (value) } } }
             }
         }
-    }
-}
-
-/// The CSS class of an event that explains a violation. Faults and reported leaders are
-/// highlighted.
-fn kind(what: &str) -> &'static str {
-    if what.starts_with("fault ") {
-        "fault"
-    } else if what.contains(" as leader of ") {
-        "leader"
-    } else {
-        ""
     }
 }
 

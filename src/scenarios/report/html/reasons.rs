@@ -30,6 +30,7 @@ pub(super) fn reasons(run: &RunReport) -> Markup {
                 ul { @for other in others { li { (other) } } }
                 p.repeat { "Repeat with " code { (run.header.repeat) } }
             }
+            @if let Some(explanation) = ShownDefects::default().list(run).explanation { (explanation.html()) }
         }
     }
 }

@@ -2,9 +2,8 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
-use chronik_client::producer::now_ms;
 use chronik_model::{NodeId, Refusal, defaults};
 
 use super::deleted_topics::{DeletionResult, TopicCopy};
@@ -48,10 +47,14 @@ pub(crate) struct TrafficRecorder {
 impl SharedRecorder {
     /// Starts an empty recording of Kafka client traffic, which the relays share. Its timestamps count from this call.
     pub(crate) fn new() -> Self {
+        // The start is a whole millisecond, so that another process can convert its times exactly.
+        let unix_time = UNIX_EPOCH.elapsed().unwrap_or_default();
+        let fraction = Duration::from_nanos((unix_time.subsec_nanos() % 1_000_000).into());
+        let now = Instant::now();
         Self(Arc::new(Mutex::new(TrafficRecorder {
-            started: Instant::now(),
+            started: now.checked_sub(fraction).unwrap_or(now),
             traffic: Traffic {
-                started_ms: now_ms(),
+                started_ms: unix_time.as_millis() as i64,
                 ..Traffic::default()
             },
             activity: Activity::default(),

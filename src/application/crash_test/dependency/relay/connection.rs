@@ -8,17 +8,17 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use super::request_log::RequestId;
 use super::{
     DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget, MessageId, RelayMode,
     RelayState, TlsPolicy, lock,
 };
 use crate::crash_test::dependency::idle_messages::Fingerprint;
-use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference};
+use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference, Protocol};
 use crate::crash_test::dependency::refusal::find_refusal;
+use crate::service_history::RequestResult;
 
 const BUFFER_BYTES: usize = 16 << 10;
-/// The timeline shows this many messages.
-const MAX_MESSAGE_TIMES: usize = 1 << 20;
 /// Bytes that follow within this time belong together, such as the head and the body of an HTTP request, or a statement
 /// and its COMMIT.
 const MAX_MESSAGE_GAP: Duration = Duration::from_millis(50);
@@ -40,6 +40,10 @@ struct Connection {
     response_hold: Option<oneshot::Sender<HeldResponse>>,
     /// Closes when the test releases the error for the present bytes.
     rejection_hold: Option<oneshot::Receiver<()>>,
+    /// The present message in the log of requests.
+    logged: Option<RequestId>,
+    /// Whether the test has made the present message fail.
+    is_rejected: bool,
 }
 
 impl DependencyRelay {
@@ -52,7 +56,10 @@ impl DependencyRelay {
     ) -> io::Result<()> {
         let reset = lock(&self.state).reset.clone();
         if matches!(lock(&self.state).mode, RelayMode::Down) {
-            lock(&self.state).failures += 1;
+            let mut state = lock(&self.state);
+            state.failures += 1;
+            let attempt = state.log.begin(Instant::now(), String::new());
+            state.log.end(attempt, RequestResult::NoConnection);
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let connection = Mutex::default();
@@ -70,6 +77,13 @@ impl DependencyRelay {
             () = reset.cancelled() => Err(io::ErrorKind::ConnectionReset.into()),
             ended = exchange => ended.map(drop),
         };
+        // The message that closes a session gets no response.
+        let result = if ended.is_ok() {
+            RequestResult::Answered
+        } else {
+            RequestResult::NoResponse
+        };
+        self.log_result(&lock(&connection), result);
         let works_without_tls = lock(&connection).conversation.works_without_tls();
         let mut state = lock(&self.state);
         if state.tls == TlsPolicy::TryToDecline && works_without_tls == Some(false) {
@@ -86,8 +100,10 @@ impl DependencyRelay {
         connection: &Mutex<Connection>,
     ) -> io::Result<()> {
         let mut bytes = Vec::with_capacity(BUFFER_BYTES);
+        let connected = Instant::now();
         while client.read_buf(&mut bytes).await? > 0 {
             if lock(connection).begins_message() {
+                self.log_message(&bytes, connected, &mut lock(connection));
                 drop(self.is_paused.subscribe().wait_for(|paused| !paused).await);
                 let held = self.count(&bytes, &mut lock(connection));
                 if let Some(delivery) = held {
@@ -106,6 +122,9 @@ impl DependencyRelay {
                     .await
                     .map_err(io::Error::other)?;
                 lock(connection).note_response();
+                self.log_response(&lock(connection), find_refusal(forwarded.to_service));
+            } else if let Some(request) = lock(connection).logged {
+                lock(&self.state).log.note_delivery(request);
             }
             server.write_all(&forwarded.to_server).await?;
             bytes.clear();
@@ -132,13 +151,15 @@ impl DependencyRelay {
                         break;
                     }
                     lock(connection).note_response();
-                    if let Some(refusal) = find_refusal(&bytes) {
-                        lock(&self.state).last_refusal = Some(refusal);
+                    let refusal = find_refusal(&bytes);
+                    if refusal.is_some() {
+                        lock(&self.state).last_refusal.clone_from(&refusal);
                     }
                     let held = lock(connection).hand_over_response();
                     if let Some(dropped) = held {
                         dropped.await.map_err(io::Error::other)?;
                     }
+                    self.log_response(&lock(connection), refusal);
                     let response = lock(connection).conversation.response(&bytes);
                     client.write_all(&response).await?;
                     bytes.clear();
@@ -150,6 +171,33 @@ impl DependencyRelay {
         Ok(())
     }
 
+    fn log_message(&self, message: &[u8], connected: Instant, connection: &mut Connection) {
+        // The service has not waited for a response to its previous message, or expects none.
+        self.log_result(connection, RequestResult::Answered);
+        let summary = connection.conversation.summary(message);
+        connection.logged = Some(lock(&self.state).log.begin(connected, summary));
+        connection.is_rejected = false;
+    }
+
+    fn log_response(&self, connection: &Connection, refusal: Option<String>) {
+        let result = match refusal {
+            None => RequestResult::Answered,
+            Some(text) if connection.is_rejected => RequestResult::InjectedError(text),
+            // The errors of some servers repeat the request, which may have a password.
+            Some(_) if connection.conversation.protocol() == Some(Protocol::Other) => {
+                RequestResult::Error(String::new())
+            }
+            Some(text) => RequestResult::Error(text),
+        };
+        self.log_result(connection, result);
+    }
+
+    fn log_result(&self, connection: &Connection, result: RequestResult) {
+        if let Some(request) = connection.logged {
+            lock(&self.state).log.end(request, result);
+        }
+    }
+
     /// If the test waits for this message, returns a channel that gets a value if the test delivers it.
     fn count(
         &self,
@@ -159,15 +207,15 @@ impl DependencyRelay {
         let fingerprint = Fingerprint::new(message, &connection.conversation.shape(message));
         let mut state = lock(&self.state);
         state.message_count += 1;
-        if state.message_times.len() < MAX_MESSAGE_TIMES {
-            state.message_times.push(Instant::now());
-        }
         if matches!(state.mode, RelayMode::LearnIdle) {
             state.idle.get_or_insert_default().insert(fingerprint);
         }
         connection.response_hold = None;
         connection.is_counted = connection.is_for_a_record(fingerprint, &state);
         if !connection.is_counted {
+            if let Some(request) = connection.logged {
+                state.log.note_routine(request);
+            }
             return None;
         }
         let RelayMode::Count { target, .. } = state.mode else {
@@ -249,7 +297,11 @@ impl Connection {
         };
         let interference = Interference {
             declines_tls: matches!(state.tls, TlsPolicy::TryToDecline | TlsPolicy::Decline),
-            rejects: &mut rejects,
+            rejects: &mut |statement| {
+                let is_rejected = rejects(statement);
+                self.is_rejected |= is_rejected;
+                is_rejected
+            },
         };
         let forwarded = self.conversation.request(bytes, interference);
         state.protocol = self.conversation.protocol().unwrap_or(state.protocol);

@@ -11,8 +11,10 @@
 
 mod connection;
 mod rejection;
+mod request_log;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -20,8 +22,10 @@ use tokio_util::sync::CancellationToken;
 
 use self::rejection::PendingRejection;
 pub(crate) use self::rejection::{HeldRejection, Statement};
+use self::request_log::RequestLog;
 use super::idle_messages::IdleMessages;
 use super::protocol::Protocol;
+use crate::service_history::DependencyRequest;
 
 /// Clones control the same relay.
 #[derive(Clone, Default)]
@@ -83,7 +87,7 @@ struct RelayState {
     message_count: u64,
     /// The connections and statements that a lasting fault has failed.
     failures: u64,
-    message_times: Vec<Instant>,
+    log: RequestLog,
     /// The text of the last error that the dependency has returned.
     last_refusal: Option<String>,
 }
@@ -138,8 +142,14 @@ impl DependencyRelay {
         lock(&self.state).last_refusal = None;
     }
 
-    pub(crate) fn message_times(&self) -> Vec<Instant> {
-        lock(&self.state).message_times.clone()
+    /// The time since the last message of the service; `None` if it has sent none.
+    pub(crate) fn idle_time(&self) -> Option<Duration> {
+        lock(&self.state).log.idle_time()
+    }
+
+    /// The latest requests, for the dependency with this port. Their times count from `start`.
+    pub(crate) fn requests(&self, port: u16, start: Instant) -> Vec<DependencyRequest> {
+        lock(&self.state).log.export(port, start)
     }
 
     /// Until [`Self::heal`], takes each message for one that the service sends without any input.

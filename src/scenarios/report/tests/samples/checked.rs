@@ -5,12 +5,12 @@ use std::time::Duration;
 use super::{HOSTILE, KILLED, LED_AGAIN, LOAD, SampleRun, report};
 use crate::Invariant;
 use crate::checker::{
-    CheckReport, Counts, InvariantReport, InvariantResult, RelatedEvent, Violation,
+    CheckReport, Counts, EventKind, InvariantReport, InvariantResult, RelatedEvent, Violation,
 };
 use crate::history::Micros;
 use crate::metrics::measure;
 use crate::report::{Report, RunReport, ScenarioReport};
-use chronik_report::Conclusion;
+use chronik_report::{Conclusion, Explanation, Participant, Step};
 
 /// A hand-written check result with one invariant of each outcome. The documents made from it stay
 /// the same when the checker changes.
@@ -67,8 +67,11 @@ fn check(verdict: Conclusion) -> CheckReport {
 }
 
 fn violation() -> Violation {
-    let evidence = |at, what: &str| RelatedEvent {
+    let evidence = |at, kind, what: &str| RelatedEvent {
         at: Micros(at),
+        answered: Micros(at),
+        kind,
+        node: None,
         what: what.to_owned(),
     };
     Violation {
@@ -82,15 +85,25 @@ fn violation() -> Violation {
         evidence: vec![
             evidence(
                 2_499_000,
+                EventKind::Write { is_acked: true },
                 "client-1 sends v0.17 to node-1 for orders-0, acked",
             ),
-            evidence(KILLED, "fault begins: kill node-1"),
+            evidence(KILLED, EventKind::Fault, "fault begins: kill node-1"),
             evidence(
                 LED_AGAIN,
+                EventKind::Leader,
                 "node-3 reports node-2 as leader of orders-0 in epoch 2",
             ),
-            evidence(LOAD.end, HOSTILE),
+            evidence(LOAD.end, EventKind::Replica { value_offset: None }, HOSTILE),
         ],
+        explanation: Explanation {
+            steps: vec![Step::new(
+                Some(Micros(LOAD.end)),
+                Participant::test(),
+                HOSTILE,
+            )],
+            ..Explanation::default()
+        },
         repeat: String::from("chronik-dev scenario leader-failover --seed 42"),
     }
 }

@@ -143,6 +143,7 @@ impl ConnectionObserver {
             }
             RequestKind::JoinGroup(join) => {
                 client.groups.insert(join.group_id.to_string());
+                client.assignor = join.protocols.first().map(|first| first.name.to_string());
             }
             RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
                 client.groups.insert(heartbeat.group_id.to_string());

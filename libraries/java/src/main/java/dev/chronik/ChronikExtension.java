@@ -1,5 +1,6 @@
 package dev.chronik;
 
+import java.time.Instant;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -7,6 +8,7 @@ import java.util.Set;
 import org.junit.jupiter.api.TestInstance.Lifecycle;
 import org.junit.jupiter.api.extension.AfterAllCallback;
 import org.junit.jupiter.api.extension.AfterEachCallback;
+import org.junit.jupiter.api.extension.AfterTestExecutionCallback;
 import org.junit.jupiter.api.extension.BeforeAllCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -14,6 +16,7 @@ import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.TestInstanceFactoryContext;
 import org.junit.jupiter.api.extension.TestInstancePreConstructCallback;
 import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
+import org.opentest4j.TestAbortedException;
 
 /**
  * Starts a {@link Cluster}, and passes it to parameters of that type. While it runs, the system properties
@@ -23,10 +26,12 @@ import org.junit.jupiter.api.extension.support.TypeBasedParameterResolver;
  * <p>On a class or in a static field, the tests of the class share one cluster. On a method or in an
  * instance field, each test gets a fresh one. With {@link #shared}, all classes share one. Under
  * {@code chronik-dev run}, all tests share its cluster.
+ *
+ * <p>After a failed test, it prints the cluster's {@link Cluster#evidence evidence} to {@code System.err}.
  */
 public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
         implements TestInstancePreConstructCallback, BeforeAllCallback, BeforeEachCallback,
-                AfterEachCallback, AfterAllCallback {
+                AfterTestExecutionCallback, AfterEachCallback, AfterAllCallback {
     private record RunningCluster(Cluster cluster, Map<String, String> previousProperties, Scope scope)
             implements ExtensionContext.Store.CloseableResource {
         /** JUnit calls this if the test instance cannot be created, because it then skips {@code afterAll}. */
@@ -37,6 +42,9 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
             cluster.close();
         }
     }
+
+    /** The key of the time at which a test began. It is removed once the evidence is printed. */
+    private record TestStart(ChronikExtension extension) {}
 
     private enum Scope { CLASS_OR_METHOD, WHOLE_RUN }
 
@@ -91,6 +99,7 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
     @Override
     public void beforeEach(ExtensionContext context) {
         startIfAbsent(context);
+        store(context).put(new TestStart(this), Instant.now());
     }
 
     @Override
@@ -98,14 +107,40 @@ public final class ChronikExtension extends TypeBasedParameterResolver<Cluster>
         return startIfAbsent(context);
     }
 
+    /** This runs before the {@code @AfterEach} methods, which may heal or reset the cluster. */
+    @Override
+    public void afterTestExecution(ExtensionContext context) {
+        printEvidenceIfFailed(context);
+    }
+
     @Override
     public void afterEach(ExtensionContext context) {
+        // For a failure in a @BeforeEach or @AfterEach method.
+        printEvidenceIfFailed(context);
         stop(context);
     }
 
     @Override
     public void afterAll(ExtensionContext context) {
         stop(context);
+    }
+
+    private void printEvidenceIfFailed(ExtensionContext context) {
+        Throwable failure = context.getExecutionException().orElse(null);
+        if (failure == null || failure instanceof TestAbortedException) return;
+        Instant since = store(context).remove(new TestStart(this), Instant.class);
+        if (since == null) return;
+        Cluster cluster = store(context).get(this, RunningCluster.class).cluster();
+        String testClass = context.getRequiredTestClass().getSimpleName();
+        String heading = "chronik-dev: %s > %s failed%n".formatted(testClass, context.getDisplayName());
+        try {
+            // The directory of a test has parentheses in its name, so its path cannot be pasted into a shell.
+            context.getRoot().publishDirectory("chronik", directory -> {
+                System.err.println(heading + cluster.evidence(since, directory));
+            });
+        } catch (RuntimeException error) {
+            System.err.println(heading + "no evidence from chronik-dev: " + error);
+        }
     }
 
     private Cluster startIfAbsent(ExtensionContext context) {

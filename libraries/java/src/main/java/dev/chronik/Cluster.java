@@ -6,6 +6,7 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.HashMap;
@@ -32,6 +33,8 @@ public final class Cluster implements AutoCloseable {
     // The garbage collector must not close the pipes of running supervisors.
     private static final Set<Process> SUPERVISORS = ConcurrentHashMap.newKeySet();
 
+    private record LastVerdict(Instant at, List<String> flags) {}
+
     // It locates the cluster, and some test tools change it.
     private final Map<String, String> environmentAtStart = Map.copyOf(System.getenv());
     private final Map<String, String> env = new HashMap<>();
@@ -40,6 +43,8 @@ public final class Cluster implements AutoCloseable {
     private final List<Topic> topics;
     // Null if attached.
     private final Process supervisor;
+    private final Instant started = Instant.now();
+    private volatile LastVerdict lastVerdict = new LastVerdict(Instant.MIN, List.of());
 
     private Cluster(Options options) {
         topics = new CopyOnWriteArrayList<>(options.topics);
@@ -223,8 +228,30 @@ public final class Cluster implements AutoCloseable {
 
     /** Checks the traffic so far, with the flags of {@code chronik-dev verdict}. Returns a failed verdict, too. */
     public Verdict verdict(String... flags) {
-        JsonNode envelope = run(List.of("verdict"), flags);
-        return new Verdict(envelope.hasNonNull("data") ? envelope.get("data") : data(envelope));
+        Verdict verdict = runVerdict(List.of("verdict"), flags);
+        lastVerdict = new LastVerdict(Instant.now(), List.of(flags));
+        return verdict;
+    }
+
+    /** Like {@link #evidence(Instant, Path)}, for the time since {@link #start} and the system's temporary directory. */
+    public String evidence() {
+        return evidence(started, Path.of(System.getProperty("java.io.tmpdir")));
+    }
+
+    /**
+     * Returns a text for a failed test that began at {@code since}: the faults, the nodes' warnings, and the path of a
+     * new HTML report. The report gets its own folder in {@code directory}, and has the flags of the test's last
+     * {@link #verdict}. If the evidence cannot be collected, the text says why.
+     */
+    public String evidence(Instant since, Path directory) {
+        try {
+            Path folder = Files.createTempDirectory(Files.createDirectories(directory), "chronik-report-");
+            return collectEvidence(since, folder.toAbsolutePath().toString());
+        } catch (ChronikException error) {
+            return "no evidence from chronik-dev: " + error.getMessage().split("\n")[0];
+        } catch (IOException | UncheckedIOException error) {
+            return "no evidence from chronik-dev: " + error;
+        }
     }
 
     /** Runs any command on this cluster and returns the data of its JSON output. */
@@ -262,6 +289,17 @@ public final class Cluster implements AutoCloseable {
         if (!isAttached()) data(envelope(supervisor));
         command("env").forEach(variable -> env.put(variable.path("name").asString(), variable.path("value").asString()));
         topics.forEach(topic -> topic.setUp(this));
+    }
+
+    private String collectEvidence(Instant since, String folder) {
+        LastVerdict last = lastVerdict;
+        String[] checks = last.at().isBefore(since) ? new String[0] : last.flags().toArray(String[]::new);
+        return runVerdict(List.of("verdict", "--evidence", folder, "--since-ms=" + since.toEpochMilli()), checks).text();
+    }
+
+    private Verdict runVerdict(List<String> words, String... flags) {
+        JsonNode envelope = run(words, flags);
+        return new Verdict(envelope.hasNonNull("data") ? envelope.get("data") : data(envelope));
     }
 
     private List<Long> injectPerNode(String... words) {

@@ -1,6 +1,7 @@
 //! Recognizes the Kafka library of a client, and its release.
 //!
-//! Most libraries name both in their ApiVersions request (KIP-511). The others are recognized by their default client id.
+//! Most libraries name both in their ApiVersions request (KIP-511). The others are recognized by their default client id,
+//! or by the name of their assignor.
 
 use std::fmt;
 
@@ -8,32 +9,39 @@ use chronik_supervisor::traffic::{Client, Traffic};
 
 /// Before this release, sarama sends the version of the application in place of its own.
 const SARAMA_WITH_OWN_VERSION: Release = Release(1, 47, 0);
+/// Other libraries call this assignor `roundrobin`.
+const KAFKAJS_ASSIGNOR: &str = "RoundRobinAssigner";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Library {
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Library {
     Aiokafka,
+    FranzGo,
+    Java,
+    KafkaGo,
     KafkaJs,
     KafkaPython,
     KafkaStreams,
     Librdkafka,
     Platformatic,
     Sarama,
+    /// On the wire, it looks like [`Self::Java`].
+    Spring,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Release(pub u32, pub u32, pub u32);
+pub(crate) struct Release(pub u32, pub u32, pub u32);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ClientLibrary {
+pub(crate) struct ClientLibrary {
     pub library: Library,
     /// `None` if the client does not reveal it.
     pub release: Option<Release>,
 }
 
 impl ClientLibrary {
-    /// `None` for a library without a known defect. Some libraries name their release only in the client ids of consumers,
+    /// `None` for an unknown library. Some libraries name their release only in the client ids of consumers,
     /// so a client without a release gets the release of another client of the same library.
-    pub(super) fn of(client: &Client, traffic: &Traffic) -> Option<Self> {
+    pub(crate) fn of(client: &Client, traffic: &Traffic) -> Option<Self> {
         let own = Self::of_one(client)?;
         let of_others = || {
             traffic
@@ -56,6 +64,9 @@ impl ClientLibrary {
             .and_then(|text| text.split_once(' '));
         match software {
             Some((name, version)) => Self::by_software(name, version, &client.id),
+            None if client.assignor.as_deref() == Some(KAFKAJS_ASSIGNOR) => {
+                Some(Self::new(Library::KafkaJs, ""))
+            }
             None => Self::by_client_id(&client.id),
         }
     }
@@ -71,6 +82,8 @@ impl ClientLibrary {
             "platformatic-kafka" => Library::Platformatic,
             "sarama" => Library::Sarama,
             "apache-kafka-java" if client_id.contains("-StreamThread-") => Library::KafkaStreams,
+            "apache-kafka-java" => Library::Java,
+            "kgo" => Library::FranzGo,
             _ => return None,
         };
         Some(Self::new(library, version))
@@ -78,8 +91,12 @@ impl ClientLibrary {
 
     /// The default client id of some libraries is their name, which their version may follow.
     fn by_client_id(id: &str) -> Option<Self> {
+        if id.ends_with("(github.com/segmentio/kafka-go)") {
+            return Some(Self::new(Library::KafkaGo, ""));
+        }
         let defaults = [
             ("aiokafka-", Library::Aiokafka),
+            ("kafka-go", Library::KafkaGo),
             ("kafka-python-", Library::KafkaPython),
             ("kafkajs", Library::KafkaJs),
             ("sarama", Library::Sarama),
@@ -117,17 +134,27 @@ impl fmt::Display for Release {
     }
 }
 
+impl fmt::Display for Library {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Aiokafka => "aiokafka",
+            Self::FranzGo => "franz-go",
+            Self::Java => "Java",
+            Self::KafkaGo => "kafka-go",
+            Self::KafkaJs => "kafkajs",
+            Self::KafkaPython => "kafka-python",
+            Self::KafkaStreams => "Kafka Streams",
+            Self::Librdkafka => "librdkafka",
+            Self::Platformatic => "@platformatic/kafka",
+            Self::Sarama => "sarama",
+            Self::Spring => "Spring Kafka",
+        })
+    }
+}
+
 impl fmt::Display for ClientLibrary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self.library {
-            Library::Aiokafka => "aiokafka",
-            Library::KafkaJs => "kafkajs",
-            Library::KafkaPython => "kafka-python",
-            Library::KafkaStreams => "Kafka Streams",
-            Library::Librdkafka => "librdkafka",
-            Library::Platformatic => "@platformatic/kafka",
-            Library::Sarama => "sarama",
-        })?;
+        self.library.fmt(f)?;
         self.release
             .map_or(Ok(()), |release| write!(f, " {release}"))
     }
@@ -153,7 +180,16 @@ mod tests {
                 Some("apache-kafka-java 3.9.1"),
                 Some("Kafka Streams 3.9.1"),
             ),
-            ("producer-1", Some("apache-kafka-java 3.9.1"), None),
+            (
+                "producer-1",
+                Some("apache-kafka-java 3.9.1"),
+                Some("Java 3.9.1"),
+            ),
+            (
+                "billing@host (github.com/segmentio/kafka-go)",
+                None,
+                Some("kafka-go"),
+            ),
             ("billing", None, None),
         ];
         let client = |(id, software, _): &(&str, Option<&str>, _)| Client {

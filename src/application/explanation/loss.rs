@@ -1,0 +1,226 @@
+//! Explains an input without an output. Either a consumer has begun behind the record, or
+//! [a commit has passed it](super::passed_record).
+
+use std::time::Duration;
+
+use chronik_report::{Mark, Participant};
+use chronik_supervisor::traffic::{FetchedRange, Resumption};
+
+use super::diagnosis::{self, Diagnosis};
+use super::faults::has_broker_fault;
+use super::passed_record::PassedRecord;
+use super::steps::{StepList, Window, place_of_outputs, step_at};
+use super::writes::ends_the_service;
+use crate::checks::FirstBatchBySequence;
+use crate::checks::matching::{Matching, Occurrence};
+
+pub(super) fn explain<'a>(
+    matching: &'a Matching<'a>,
+    input: Occurrence<'a>,
+) -> (StepList<'a>, Diagnosis) {
+    let commit = matching.times.first_commit_past(input);
+    let mut fetches: Vec<_> = matching.times.fetches(input).collect();
+    fetches.retain(|fetch| commit.is_none_or(|commit| fetch.at <= commit.at));
+    let (mut steps, diagnosis) = if input.partition.is_none() {
+        unpublished(matching)
+    } else if let Some(skipped) = skipped_at_start(matching, input, &fetches) {
+        skipped
+    } else if let Some(commit) = commit.filter(|_| !fetches.is_empty()) {
+        PassedRecord::new(matching, input, fetches, commit).explain()
+    } else {
+        without_fetch_or_commit(matching, input, &fetches)
+    };
+    steps.add_missing_output(matching.rule);
+    if matching.pairs().next().is_none() {
+        return (steps, diagnosis::NO_OUTPUT_AT_ALL);
+    }
+    (steps, diagnosis)
+}
+
+/// An output that a store has had, and has lost at `at`.
+pub(super) fn explain_vanished<'a>(
+    matching: &'a Matching<'a>,
+    at: Duration,
+) -> (StepList<'a>, Diagnosis) {
+    let since = matching.topics.settled_at.min(at);
+    let mut steps = StepList::new(matching.recording, since);
+    steps.add_faults(&(since..=at));
+    let action = format!(
+        "no longer finds the output in {}",
+        place_of_outputs(matching.rule)
+    );
+    steps.add(
+        step_at(at, Participant::test(), &action)
+            .to(steps.names.store())
+            .marked(Mark::Wrong),
+    );
+    (steps, diagnosis::VANISHED)
+}
+
+/// An input that was committed before its output, although no fault has lost it.
+pub(super) fn explain_early_commit<'a>(
+    matching: &'a Matching<'a>,
+    input: Occurrence<'a>,
+) -> (StepList<'a>, Diagnosis) {
+    let times = &matching.times;
+    let fetch = times.fetches(input).next();
+    let mut steps = StepList::new(matching.recording, fetch.map_or_default(|fetch| fetch.at));
+    steps.add_fetches(fetch.as_slice());
+    if let Some(commit) = times.first_commit_past(input) {
+        steps.add_commit(commit, ", past the record");
+        steps.mark(Some(Mark::TooEarly));
+    }
+    let outputs = matching.outputs.committed[&input.id].iter();
+    if let Some(batch) = outputs
+        .filter_map(|output| times.acked_batch(*output))
+        .min_by_key(|batch| batch.ended)
+    {
+        steps.add_ack(
+            batch,
+            &format!(
+                "gets the acknowledgment for the output in {}",
+                batch.partition.topic
+            ),
+        );
+    }
+    (steps, diagnosis::COMMITTED_FIRST)
+}
+
+/// The input of a store has no recorded time, so these are the events since the rules last held.
+fn unpublished<'a>(matching: &'a Matching<'a>) -> (StepList<'a>, Diagnosis) {
+    let traffic = matching.times.traffic;
+    let window = matching.topics.settled_at..=traffic.now;
+    let mut steps = StepList::new(matching.recording, *window.start());
+    steps.add_trouble(&window);
+    let has_fault = traffic
+        .faults
+        .iter()
+        .any(|period| window.contains(&period.began));
+    let diagnosis = match lost_by_producer(matching, &window) {
+        Some(diagnosis) => diagnosis,
+        None if has_fault => diagnosis::NOT_SENT_AGAIN,
+        None => diagnosis::UNEXPLAINED_LOSS,
+    };
+    (steps, diagnosis)
+}
+
+/// `None` unless a consumer has begun behind the record, before any commit had passed it.
+fn skipped_at_start<'a>(
+    matching: &'a Matching<'a>,
+    input: Occurrence<'a>,
+    fetches: &[&FetchedRange],
+) -> Option<(StepList<'a>, Diagnosis)> {
+    let traffic = matching.times.traffic;
+    let last_fetch = fetches.last().map(|fetch| fetch.at);
+    let committed = matching
+        .times
+        .first_commit_past(input)
+        .map_or(Duration::MAX, |commit| commit.at);
+    let mut reads = traffic
+        .fetches
+        .iter()
+        .filter(|fetch| Some(&fetch.partition) == input.partition);
+    // A consumer that has fetched the record goes on behind it by itself, unless it has ended meanwhile.
+    let restart = match last_fetch {
+        Some(at) => {
+            traffic
+                .faults
+                .iter()
+                .find(|period| ends_the_service(period) && period.began > at)?
+                .began
+        }
+        None => Duration::ZERO,
+    };
+    let next = reads.find(|fetch| {
+        fetch.at > restart && fetch.offsets.start > input.offset && fetch.at < committed
+    })?;
+    let is_first_of_connection = !traffic.fetches.iter().any(|fetch| {
+        fetch.connection == next.connection
+            && fetch.partition == next.partition
+            && fetch.at < next.at
+    });
+    let resumption = traffic.resumptions.iter().rfind(|resumption| {
+        resumption.partition == next.partition
+            && resumption.at <= next.at
+            && resumption.position == next.offsets.start
+    });
+    let since = fetches
+        .first()
+        .map_or(matching.topics.settled_at.min(next.at), |fetch| fetch.at);
+    let mut steps = StepList::new(matching.recording, since);
+    steps.add_fetches(fetches);
+    steps.add_trouble(&(since..=next.at));
+    if fetches.is_empty() {
+        steps.add_production(input, next.at, "writes the record");
+    }
+    let (remark, diagnosis) = match resumption {
+        Some(resumption) => (
+            format!("; its group has committed {}", resumption.committed),
+            of_resumption(resumption),
+        ),
+        None if is_first_of_connection => (
+            "; its group has no offset".into(),
+            diagnosis::STARTED_AT_END,
+        ),
+        None if fetches.is_empty() => (String::new(), diagnosis::UNEXPLAINED_LOSS),
+        None => return None,
+    };
+    steps.add_fetch(
+        next,
+        &format!(
+            "reads from offset {}, behind the record{remark}",
+            next.offsets.start
+        ),
+    );
+    steps.mark(Some(Mark::Wrong));
+    Some((steps, diagnosis))
+}
+
+pub(super) fn of_resumption(resumption: &Resumption) -> Diagnosis {
+    if resumption.follows_error {
+        diagnosis::RESET_AFTER_ERROR
+    } else {
+        diagnosis::STARTED_BESIDE_COMMIT
+    }
+}
+
+fn without_fetch_or_commit<'a>(
+    matching: &'a Matching<'a>,
+    input: Occurrence<'a>,
+    fetches: &[&FetchedRange],
+) -> (StepList<'a>, Diagnosis) {
+    let traffic = matching.times.traffic;
+    let commit = matching.times.first_commit_past(input);
+    let since = fetches
+        .first()
+        .map(|fetch| fetch.at)
+        .or(commit.map(|commit| commit.at));
+    let since = since.unwrap_or(matching.topics.settled_at);
+    let mut steps = StepList::new(matching.recording, since);
+    steps.add_fetches(fetches);
+    steps.add_trouble(&(since..=traffic.now));
+    let Some(commit) = commit else {
+        return (steps, diagnosis::UNEXPLAINED_LOSS);
+    };
+    steps.add_commit(commit, ", without having fetched the record");
+    steps.mark(Some(Mark::Wrong));
+    (steps, diagnosis::COMMITTED_BEYOND_FETCH)
+}
+
+/// The cause if the producer could not know that its write was lost.
+pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Option<Diagnosis> {
+    let traffic = matching.times.traffic;
+    let sequences = FirstBatchBySequence::new(traffic.batches.iter());
+    let mut outputs = traffic
+        .batches
+        .iter()
+        .filter(|batch| matching.recording.is_output(&batch.partition));
+    if outputs
+        .clone()
+        .any(|batch| window.contains(&batch.sent) && sequences.is_reuse(batch))
+    {
+        return Some(diagnosis::REUSED_SEQUENCE);
+    }
+    (outputs.any(|batch| batch.acks == 0) && has_broker_fault(traffic, window))
+        .then_some(diagnosis::SENT_WITHOUT_ACKS)
+}

@@ -54,7 +54,7 @@ MISTAKES = {
     "AwaitSend": Mistake("unawaited-send", Check("kill-before-produce")),
     "RetryRecord": Mistake("skipped-record", Check("write-error", has_dependency=True)),
     "StartAtEarliest": Mistake("latest", Check("no-offsets")),
-    "ReadCommitted": Mistake("dirty-read", Check("aborted-input", EXACTLY_ONCE), "unexpected-output"),
+    "ReadCommitted": Mistake("dirty-read", Check("aborted-input", EXACTLY_ONCE, "exactly-once"), "unexpected-output"),
     "Idempotence": Mistake(
         "no-idempotence", Check("retry-produce", "orders.id -> invoices.id in order", "in-order"), "out-of-order"
     ),

@@ -3,8 +3,8 @@
 //! This crate may use `supervisor`, `report` and the crates below them.
 //!
 //! The verdict has two sources: the traffic that the relays recorded, and the topics after the run.
-//! `topics` reads them; `checks` compares the two without any I/O, `explanation` tells how one
-//! record came to harm, and `report` has the words.
+//! `topics` reads them; `checks` compares the two without any I/O, `explanation` lists the events
+//! of one affected record, and `report` has the words.
 
 mod checks;
 mod command;

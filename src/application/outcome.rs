@@ -269,6 +269,12 @@ impl PartitionLog {
         begun.last().filter(|batch| offset < batch.end())
     }
 
+    /// The digest of the record at `offset`. It is not reliable in a batch from which compaction has removed records.
+    pub(crate) fn digest_at(&self, offset: i64) -> Option<u64> {
+        let batch = self.batch_at(offset)?;
+        batch.digests.get((offset - batch.offset) as usize).copied()
+    }
+
     /// The partition's batches, without those of open or aborted transactions.
     pub fn committed(&self) -> impl Iterator<Item = &StoredBatch> {
         self.batches

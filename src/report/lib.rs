@@ -3,7 +3,6 @@
 //!
 //! This crate may use `model` and the crates below it. It checks nothing and does no I/O.
 
-mod axis;
 mod conclusion;
 mod diagram;
 mod explanation;
@@ -11,7 +10,6 @@ pub mod junit;
 mod page;
 mod text_page;
 
-pub use axis::{Axis, LEFT, LETTER, RIGHT, round_step, shorten_to_fit, svg_number};
 pub use conclusion::Conclusion;
 pub use explanation::{ClientFix, Explanation, Mark, Participant, Role, Row, Step};
 pub use page::{Page, badge};

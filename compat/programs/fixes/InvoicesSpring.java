@@ -28,6 +28,8 @@ class InvoicesSpring {
         settings.put("spring.kafka.bootstrap-servers", System.getenv("KAFKA_BOOTSTRAP_SERVERS"));
         settings.put("spring.kafka.listener.ack-mode", "manual_immediate");
         settings.put("spring.kafka.producer.acks", mistake.equals("no-acks") ? "0" : "all");
+        // Only this timeout ends the transaction of a killed instance, and until then the group gets no offsets.
+        settings.put("spring.kafka.producer.properties.transaction.timeout.ms", "10000");
         if (!mistake.equals("latest")) {
             settings.put("spring.kafka.consumer.auto-offset-reset", "earliest");
         }

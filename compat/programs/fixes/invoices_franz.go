@@ -105,6 +105,9 @@ func exactlyOnce(options []kgo.Opt) {
 	session, err := kgo.NewGroupTransactSession(options...)
 	check(err)
 	client := session.Client()
+	// This aborts a transaction that a killed predecessor has left open. The group gets no offsets until then.
+	_, _, err = client.ProducerID(ctx)
+	check(err)
 	for {
 		orders := session.PollFetches(ctx).Records()
 		check(session.Begin())

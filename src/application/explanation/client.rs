@@ -1,26 +1,26 @@
 //! Explains the problems of one client, which need no rule.
 
 use chronik_report::{Mark, Participant};
-use chronik_supervisor::traffic::{BatchResult, Resumption, SentBatch};
+use chronik_supervisor::traffic::{BatchResult, Partition, Resumption, SentBatch};
 
-use super::diagnosis::{self, Diagnosis};
+use super::diagnosis;
 use super::participants::kafka;
 use super::steps::{StepList, step_at};
 use super::writes::failed_batch;
-use super::{Explained, loss, stall};
+use super::{Analysis, Explained, events_before, loss, stall};
 use crate::Recording;
-use crate::checks::problem::{ClientProblem, Gap, StoredTwice};
+use crate::checks::problem::{ClientProblem, Gap, Stall, StoredTwice};
 
 /// `None` for a problem that no sequence of events explains.
 pub(crate) fn of_client_problem(
     recording: &Recording,
     problem: &ClientProblem<'_>,
 ) -> Option<Explained> {
-    let (record, (steps, diagnosis)) = match problem {
-        ClientProblem::Unacked(parts) => (
-            name_of(parts[0].batch),
-            abandoned(recording, parts[0].batch),
-        ),
+    let at_offset = |partition: &Partition, offset: i64| format!("{partition} offset {offset}");
+    let analysis = match problem {
+        ClientProblem::Unacked(parts) => {
+            abandoned(recording, parts[0].batch).about(name_of(parts[0].batch))
+        }
         ClientProblem::LostAfterAck(parts) => {
             let batch = parts[0].batch;
             let diagnosis = if batch.acks == 1 {
@@ -28,50 +28,39 @@ pub(crate) fn of_client_problem(
             } else {
                 diagnosis::LOST_BY_CLUSTER
             };
-            (
-                name_of(batch),
-                (lost_after_ack(recording, batch), diagnosis),
-            )
+            lost_after_ack(recording, batch)
+                .conclude(diagnosis)
+                .about(name_of(batch))
         }
-        ClientProblem::ReusedSequence(parts) => (
-            name_of(parts[0].batch),
-            reused_sequence(recording, parts[0].batch),
-        ),
-        ClientProblem::CommittedWithoutRequest(parts) => (
-            name_of(parts[0].batch),
-            torn(recording, parts[0].batch, "committed"),
-        ),
-        ClientProblem::AbortedAfterCommit(parts) => (
-            name_of(parts[0].batch),
-            torn(recording, parts[0].batch, "aborted"),
-        ),
+        ClientProblem::ReusedSequence(parts) => {
+            reused_sequence(recording, parts[0].batch).about(name_of(parts[0].batch))
+        }
+        ClientProblem::CommittedWithoutRequest(parts) => {
+            torn(recording, parts[0].batch, "committed").about(name_of(parts[0].batch))
+        }
+        ClientProblem::AbortedAfterCommit(parts) => {
+            torn(recording, parts[0].batch, "aborted").about(name_of(parts[0].batch))
+        }
         ClientProblem::Duplicates(all) => {
-            (name_of(all[0].part.batch), stored_twice(recording, &all[0]))
+            stored_twice(recording, &all[0]).about(name_of(all[0].part.batch))
         }
         ClientProblem::SkippedOffsets(gaps) => {
             let gap = &gaps[0];
-            (
-                format!("{} offset {}", gap.commit.partition, gap.offsets.start),
-                skipped(recording, gap),
-            )
+            skipped(recording, gap).about(at_offset(&gap.commit.partition, gap.offsets.start))
         }
         ClientProblem::IgnoredOffsetFetchError(jumps) => {
             let jump = jumps[0];
-            (
-                format!("{} offset {}", jump.partition, jump.committed),
-                jumped(recording, jump),
-            )
+            jumped(recording, jump).about(at_offset(&jump.partition, jump.committed))
         }
         ClientProblem::Stuck(stalls) => {
-            let first = &stalls[0];
-            (
-                format!("{} offset {}", first.partition, first.offset),
-                stall::explain(recording, first.partition, first.offset),
-            )
+            let Stall {
+                partition, offset, ..
+            } = stalls[0];
+            stall::explain(recording, partition, offset).about(at_offset(partition, offset))
         }
         _ => return None,
     };
-    Some(Explained::new(Some(record), steps, diagnosis))
+    Some(analysis.finish())
 }
 
 fn name_of(batch: &SentBatch) -> String {
@@ -88,12 +77,12 @@ fn failed_attempt<'a>(recording: &'a Recording, batch: &SentBatch) -> StepList<'
     let mut steps = StepList::new(recording, batch.sent);
     steps.add_faults(&(batch.sent..=batch.ended));
     if batch.acked_offset().is_none() {
-        steps.add_failed_writes(&[failed_batch(steps.names, batch)]);
+        steps.add_failed_writes(&[failed_batch(steps.participants, batch)]);
     }
     steps
 }
 
-fn abandoned<'a>(recording: &'a Recording, batch: &SentBatch) -> (StepList<'a>, Diagnosis) {
+fn abandoned<'a>(recording: &'a Recording, batch: &SentBatch) -> Analysis<'a> {
     let mut steps = failed_attempt(recording, batch);
     steps.add_missing("the records are sent again", kafka());
     let diagnosis = if batch.acks == 0 {
@@ -101,7 +90,7 @@ fn abandoned<'a>(recording: &'a Recording, batch: &SentBatch) -> (StepList<'a>, 
     } else {
         diagnosis::SEND_ABANDONED
     };
-    (steps, diagnosis)
+    steps.conclude(diagnosis)
 }
 
 fn lost_after_ack<'a>(recording: &'a Recording, batch: &SentBatch) -> StepList<'a> {
@@ -118,7 +107,7 @@ fn lost_after_ack<'a>(recording: &'a Recording, batch: &SentBatch) -> StepList<'
     steps
 }
 
-fn reused_sequence<'a>(recording: &'a Recording, batch: &SentBatch) -> (StepList<'a>, Diagnosis) {
+fn reused_sequence<'a>(recording: &'a Recording, batch: &SentBatch) -> Analysis<'a> {
     let mut steps = lost_after_ack(recording, batch);
     let first = recording.traffic.batches.iter().find(|other| {
         other.producer == batch.producer
@@ -126,18 +115,18 @@ fn reused_sequence<'a>(recording: &'a Recording, batch: &SentBatch) -> (StepList
             && other.sequence == batch.sequence
     });
     if let Some(first) = first {
-        let producer = steps.names.service_on(first.connection, first.sent);
+        let producer = steps.participants.service_on(first.connection, first.sent);
         let action = format!(
             "sends other records with the same sequence number, {}",
             first.sequence
         );
         steps.add(step_at(first.sent, producer, &action).to(kafka()));
     }
-    (steps, diagnosis::REUSED_SEQUENCE)
+    steps.conclude(diagnosis::REUSED_SEQUENCE)
 }
 
 /// `state` is what the batch wrongly is: `committed` or `aborted`.
-fn torn<'a>(recording: &'a Recording, batch: &SentBatch, state: &str) -> (StepList<'a>, Diagnosis) {
+fn torn<'a>(recording: &'a Recording, batch: &SentBatch, state: &str) -> Analysis<'a> {
     let traffic = &recording.traffic;
     let mut ends: Vec<_> = traffic
         .transaction_ends
@@ -152,7 +141,9 @@ fn torn<'a>(recording: &'a Recording, batch: &SentBatch, state: &str) -> (StepLi
     let mut steps = StepList::new(recording, since);
     let verb = |is_commit| if is_commit { "commit" } else { "abort" };
     if let Some(previous) = earlier.last() {
-        let producer = steps.names.service_on(previous.connection, previous.sent);
+        let producer = steps
+            .participants
+            .service_on(previous.connection, previous.sent);
         let action = format!("{}s its previous transaction", verb(previous.is_commit));
         steps.add(step_at(previous.sent, producer, &action).to(kafka()));
     }
@@ -165,7 +156,7 @@ fn torn<'a>(recording: &'a Recording, batch: &SentBatch, state: &str) -> (StepLi
                 .to(kafka())
                 .marked(Mark::TooLate)
         } else {
-            let producer = steps.names.service_on(end.connection, end.sent);
+            let producer = steps.participants.service_on(end.connection, end.sent);
             step_at(
                 end.sent,
                 producer,
@@ -181,20 +172,14 @@ fn torn<'a>(recording: &'a Recording, batch: &SentBatch, state: &str) -> (StepLi
     );
     steps.add(check.to(kafka()).marked(Mark::Wrong));
     let is_late = later.iter().any(|end| end.is_late);
-    (
-        steps,
-        if is_late {
-            diagnosis::LATE_END_TXN
-        } else {
-            diagnosis::UNEXPLAINED_TORN_TRANSACTION
-        },
-    )
+    steps.conclude(if is_late {
+        diagnosis::LATE_END_TXN
+    } else {
+        diagnosis::UNEXPLAINED_TORN_TRANSACTION
+    })
 }
 
-fn stored_twice<'a>(
-    recording: &'a Recording,
-    twice: &StoredTwice<'_>,
-) -> (StepList<'a>, Diagnosis) {
+fn stored_twice<'a>(recording: &'a Recording, twice: &StoredTwice<'_>) -> Analysis<'a> {
     let batch = twice.part.batch;
     let mut steps = failed_attempt(recording, batch);
     let [first, again] = twice.offsets;
@@ -204,35 +189,32 @@ fn stored_twice<'a>(
             .to(kafka())
             .marked(Mark::Duplicate),
     );
-    (
-        steps,
-        if batch.idempotent {
-            diagnosis::SENT_AGAIN_BY_SERVICE
-        } else {
-            diagnosis::RETRIED_WITHOUT_IDEMPOTENCE
-        },
-    )
+    steps.conclude(if batch.idempotent {
+        diagnosis::SENT_AGAIN_BY_SERVICE
+    } else {
+        diagnosis::RETRIED_WITHOUT_IDEMPOTENCE
+    })
 }
 
-fn skipped<'a>(recording: &'a Recording, gap: &Gap<'_>) -> (StepList<'a>, Diagnosis) {
+fn skipped<'a>(recording: &'a Recording, gap: &Gap<'_>) -> Analysis<'a> {
     let commit = gap.commit;
     let mut steps = StepList::new(recording, commit.at);
     steps.add_commit(commit, ", without having fetched the record");
     steps.mark(Some(Mark::Wrong));
     steps.add_missing("the record is fetched", kafka());
-    (steps, diagnosis::UNEXPLAINED_SKIP)
+    steps.conclude(diagnosis::UNEXPLAINED_SKIP)
 }
 
-fn jumped<'a>(recording: &'a Recording, jump: &Resumption) -> (StepList<'a>, Diagnosis) {
-    let mut steps = super::events_before(recording, jump.at);
+fn jumped<'a>(recording: &'a Recording, jump: &Resumption) -> Analysis<'a> {
+    let mut steps = events_before(recording, jump.at);
     let action = format!(
         "reads from offset {}; its group has committed {}",
         jump.position, jump.committed
     );
     steps.add(
-        step_at(jump.at, steps.names.service_at(jump.at), &action)
+        step_at(jump.at, steps.participants.service_at(jump.at), &action)
             .to(kafka())
             .marked(Mark::Wrong),
     );
-    (steps, loss::of_resumption(jump))
+    steps.conclude(loss::of_resumption(jump))
 }

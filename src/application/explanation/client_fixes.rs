@@ -169,11 +169,6 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     ),
     (
         Library::KafkaJs,
-        ClientChange::AllAcks,
-        "Pass `acks: -1` to `producer.send()`, which is the default.",
-    ),
-    (
-        Library::KafkaJs,
         ClientChange::OffsetsInTransaction,
         "Pass `autoCommit: false` to `consumer.run()`, and call `transaction.sendOffsets()` before `transaction.commit()`.",
     ),
@@ -220,7 +215,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::FranzGo,
         ClientChange::AwaitSend,
-        "Commit a record only after the callback of its `Produce` has got no error. `Produce` itself only buffers the record.",
+        "Commit a record only after the callback of its `Produce` has reported no error. `Produce` itself only buffers the record.",
     ),
     (
         Library::FranzGo,

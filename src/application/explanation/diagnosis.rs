@@ -1,5 +1,7 @@
 //! Each cause that a recording can show, with its fix. A cause states only what the steps show; the rest belongs to the fix.
 
+use chronik_report::Mark;
+
 use super::client_fixes::ClientChange::{
     self, AllAcks, AwaitSend, CommitAfterWrite, Idempotence, OffsetsInTransaction, ReadCommitted,
     RetryRecord, StartAtEarliest,
@@ -18,12 +20,15 @@ pub(super) struct Diagnosis {
     pub changes: &'static [ClientChange],
     /// The kinds of warning that would only repeat this cause.
     pub restated_by: &'static [FindingKind],
+    /// What is wrong with the commit that has passed a lost record.
+    pub commit_mark: Option<Mark>,
 }
 
 impl Diagnosis {
     const fn new(cause: &'static str, fix: &'static str) -> Self {
         Self {
             cause: Some(cause),
+            commit_mark: Some(Mark::Wrong),
             ..Self::unknown(fix)
         }
     }
@@ -34,11 +39,19 @@ impl Diagnosis {
             fix: check,
             changes: &[],
             restated_by: &[],
+            commit_mark: None,
         }
     }
 
     pub(super) const fn with_changes(self, changes: &'static [ClientChange]) -> Self {
         Self { changes, ..self }
+    }
+
+    const fn with_early_commit(self) -> Self {
+        Self {
+            commit_mark: Some(Mark::TooEarly),
+            ..self
+        }
     }
 
     const fn restated_by(self, restated_by: &'static [FindingKind]) -> Self {
@@ -58,6 +71,7 @@ pub(super) const COMMITTED_FIRST: Diagnosis = Diagnosis::new(
     "The service committed the record's offset before its output was stored. Kafka does not deliver a committed record again.",
     "Write the output first, wait until that has succeeded, and only then commit.",
 )
+.with_early_commit()
 .with_changes(&[CommitAfterWrite, AwaitSend])
 .restated_by(LOSS_WARNINGS);
 
@@ -73,23 +87,25 @@ pub(super) const COMMITTED_ON_STOP: Diagnosis = Diagnosis::new(
     "The service stopped on SIGTERM with the record's offset committed, but its output was not stored yet.",
     "On SIGTERM, write all buffered outputs, and wait for their results. Make the last commit after that.",
 )
+.with_early_commit()
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const COMMITTED_ON_REVOKE: Diagnosis = Diagnosis::new(
     "In a rebalance, the service gave up the partition with the record's offset committed, but its output was not stored yet.",
     "When partitions are revoked, write the buffered outputs of their records, and commit after that.",
 )
+.with_early_commit()
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const COMMITTED_AFTER_FAILED_SEND: Diagnosis = Diagnosis::new(
-    "A send to Kafka failed, and the service committed the record's offset all the same. Kafka does not deliver a committed record again.",
+    "A send to Kafka failed, and the service committed the record's offset anyway. Kafka does not deliver a committed record again.",
     "Check the result of each send. If it has failed, repeat it or exit, and do not commit that record or a later one.",
 )
 .with_changes(&[AwaitSend, CommitAfterWrite])
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const COMMITTED_AFTER_FAILED_WRITE: Diagnosis = Diagnosis::new(
-    "A request to the dependency failed, and the service committed the record's offset all the same. Kafka does not deliver a committed record again.",
+    "A request to the dependency failed, and the service committed the record's offset anyway. Kafka does not deliver a committed record again.",
     "If a write fails, repeat it until it succeeds, or exit. Do not commit that record or a later one.",
 )
 .with_changes(&[RetryRecord, CommitAfterWrite])
@@ -129,17 +145,18 @@ pub(super) const SENT_WITHOUT_ACKS: Diagnosis = Diagnosis::new(
     "The producer uses acks=0, so it does not learn that a broker has failed before it stored a write.",
     "Let the producer wait for all replicas, and check the result of each send before you commit.",
 )
+.with_early_commit()
 .with_changes(&[AllAcks, AwaitSend])
 .restated_by(&[WeakAcks, EarlyCommit, Unacked]);
 
 pub(super) const STARTED_AT_END: Diagnosis = Diagnosis::new(
-    "The group had no committed offset for this partition, and the consumer began behind the record.",
+    "The group had no committed offset for this partition, and the consumer began past the record.",
     "Let a consumer without a committed offset begin at the earliest record.",
 )
 .with_changes(&[StartAtEarliest])
 .restated_by(SKIP_WARNINGS);
 
-pub(super) const STARTED_BESIDE_COMMIT: Diagnosis = Diagnosis::new(
+pub(super) const IGNORED_COMMITTED_OFFSET: Diagnosis = Diagnosis::new(
     "The consumer did not resume at the committed offset of its group.",
     "Resume at exactly the committed offset: it is already that of the next record. Check each call of seek and assign.",
 )
@@ -191,7 +208,7 @@ pub(super) const REDELIVERED_TO_STORE: Diagnosis = Diagnosis::new(
 );
 
 pub(super) const WRITTEN_BY_TWO_INSTANCES: Diagnosis = Diagnosis::new(
-    "One instance stood still in the middle of the record, and another one took over. Both then stored the output.",
+    "One instance was paused while it processed the record, and another one took over. Both then stored the output.",
     "A check before the write cannot prevent this. Put a unique constraint on the record's id, and ignore the conflict.",
 );
 
@@ -222,8 +239,8 @@ pub(super) const OFFSETS_OUTSIDE_TRANSACTION: Diagnosis = Diagnosis::new(
 .with_changes(&[OffsetsInTransaction]);
 
 pub(super) const REPEATED_COMMITTED_TRANSACTION: Diagnosis = Diagnosis::new(
-    "The commit of a transaction got no success, and the service processed its records again. But Kafka had committed that transaction.",
-    "Do not take a failed commit for an abort. Repeat the commit, or exit. After an abort, seek to the offsets that the group has committed.",
+    "The service got no successful response to the commit of a transaction, and processed its records again. But Kafka had committed that transaction.",
+    "Do not treat a failed commit as an abort. Repeat the commit, or exit. After an abort, seek to the offsets that the group has committed.",
 );
 
 pub(super) const RETRIED_WITHOUT_IDEMPOTENCE: Diagnosis = Diagnosis::new(
@@ -300,11 +317,11 @@ pub(super) const PARTITION_NOT_READ: Diagnosis = Diagnosis::new(
 
 pub(super) const EXITS_AT_RECORD: Diagnosis = Diagnosis::new(
     "Each instance fetches the record, and exits without committing it. So the next instance begins at the same record.",
-    "Repair the error that ends the service. If it cannot process a record, write that to a dead-letter topic, and go on.",
+    "Fix the error that makes the service exit. If the service cannot process a record, write the record to a dead-letter topic, and go on.",
 );
 
 pub(super) const RETRIES_FOREVER: Diagnosis = Diagnosis::new(
-    "The service fetches the same record again and again, and never commits it. The records behind it wait.",
+    "The service fetches the same record again and again, and never commits it. The later records wait.",
     "If a retry cannot repair a record, write the record to a dead-letter topic, commit it, and go on.",
 );
 
@@ -319,12 +336,12 @@ pub(super) const STOPPED_AT_GAP: Diagnosis = Diagnosis::new(
 );
 
 pub(super) const STOPPED_AFTER_ERROR: Diagnosis = Diagnosis::new(
-    "A request of the service failed. The fault has ended, but the service has neither gone on nor exited.",
+    "A request of the service failed. Since then, the service has neither gone on nor exited.",
     "After an error, go on polling, or exit so that the service is restarted. If the service only waits for a timer, raise --timeout or --settle.",
 );
 
 pub(super) const WAITS_FOR_BROKER: Diagnosis = Diagnosis::new(
-    "A broker is down. The others have taken over its work, but the service has not gone on.",
+    "A broker is down. The service has not gone on with the other brokers.",
     "Give the client several bootstrap servers, and a timeout for each request. Upgrade its library if it does not look for the new leader.",
 );
 

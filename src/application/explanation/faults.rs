@@ -31,13 +31,19 @@ pub(super) fn active_faults<'a>(
         .map(|(period, _)| period)
 }
 
-pub(super) fn has_broker_fault(traffic: &Traffic, window: &Window) -> bool {
-    active_faults(traffic, window).any(|period| {
-        matches!(
-            period.fault,
-            Fault::Process(..) | Fault::Link(_) | Fault::Disk(..)
-        )
-    })
+/// Whether a broker was killed, stopped or paused.
+pub(super) fn has_lost_broker(traffic: &Traffic, window: &Window) -> bool {
+    active_faults(traffic, window).any(|period| matches!(period.fault, Fault::Process(..)))
+}
+
+/// The error code that a fault puts into responses.
+pub(super) fn injected_error(period: &FaultPeriod) -> Option<i16> {
+    match &period.fault {
+        Fault::Client(client) if let ClientEffect::Fail(_, error) = &client.effect => {
+            Some(error.code)
+        }
+        _ => None,
+    }
 }
 
 pub(super) fn has_cut_off_dependency(traffic: &Traffic, window: &Window) -> bool {
@@ -50,13 +56,17 @@ pub(super) fn has_cut_off_dependency(traffic: &Traffic, window: &Window) -> bool
 }
 
 /// `None` for a fault that the step of a [failed write](super::writes) shows better.
-pub(super) fn fault_step(names: Participants<'_>, period: &FaultPeriod) -> Option<Step> {
+pub(super) fn fault_step(participants: Participants<'_>, period: &FaultPeriod) -> Option<Step> {
     let by_test = |action: &str| step_at(period.began, Participant::test(), action).to(kafka());
     Some(match &period.fault {
-        Fault::Application(fault) => return service_step(names, period, *fault),
+        Fault::Application(fault) => return service_step(participants, period, *fault),
         Fault::Client(client) if let Some(api) = hit_api(&client.effect) => {
-            let sender = names.service_at(period.began);
-            let action = format!("sends {}{}", request_name(api), fate(&client.effect)?);
+            let sender = participants.service_at(period.began);
+            let action = format!(
+                "sends {}{}",
+                request_name(api),
+                describe_outcome(&client.effect)?
+            );
             step_at(period.began, sender, &action).to(kafka()).failed()
         }
         Fault::Process(node, ProcessFault::Kill) => by_test(&format!("kills the broker {node}")),
@@ -92,7 +102,7 @@ pub(super) fn request_name(api: FaultApi) -> String {
 }
 
 /// The end of the sentence about a request.
-fn fate(effect: &ClientEffect) -> Option<String> {
+fn describe_outcome(effect: &ClientEffect) -> Option<String> {
     Some(match effect {
         ClientEffect::Fail(filter, _) | ClientEffect::LoseResponse(filter)
             if filter.api == FaultApi::Produce =>
@@ -109,11 +119,11 @@ fn fate(effect: &ClientEffect) -> Option<String> {
 }
 
 fn service_step(
-    names: Participants<'_>,
+    participants: Participants<'_>,
     period: &FaultPeriod,
     fault: ServiceFault,
 ) -> Option<Step> {
-    let target = names.target_of(period);
+    let target = participants.target_of(period);
     let by_test = |action: &str| step_at(period.began, Participant::test(), action);
     let signal = |action: &str| by_test(&action.replace("{}", &target.name)).to(target.clone());
     Some(match fault {
@@ -127,7 +137,7 @@ fn service_step(
         ServiceFault::BadInput => by_test("writes a bad or repeated input").to(kafka()),
         ServiceFault::ExpiredInput => by_test("deletes unread inputs").to(kafka()),
         ServiceFault::Dependency(port, DependencyFault::Down) => {
-            let dependency = names.dependency(port);
+            let dependency = participants.dependency(port);
             by_test(&format!("cuts off {}", dependency.name)).to(dependency)
         }
         ServiceFault::Dependency(..) => return None,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use chronik_model::without_passwords;
+use chronik_model::Micros;
 use chronik_report::Explanation;
 
 use crate::{LOG_MARK, LogLine, last_error};
 
-const LINES_PER_STEP: usize = 2;
+const MAX_LINES_PER_STEP: usize = 2;
 const MAX_LINE_CHARS: usize = 300;
 /// A line this long after a step is no longer about that step.
 const MAX_DELAY: Duration = Duration::from_secs(20);
@@ -21,12 +21,14 @@ pub(crate) fn attach(explanation: &mut Explanation, log: &[LogLine]) {
     let times: Vec<_> = explanation
         .steps
         .iter()
-        .map(|step| step.at.map(chronik_model::Micros::duration))
+        .map(|step| step.at.map(Micros::duration))
         .collect();
     for (index, step) in explanation.steps.iter_mut().enumerate() {
         let Some(from) = times[index] else { continue };
         let next = times.get(index + 1).copied().flatten();
-        let until = next.unwrap_or(Duration::MAX).min(from + MAX_DELAY);
+        let until = next
+            .unwrap_or(Duration::MAX)
+            .min(from.saturating_add(MAX_DELAY));
         let lines = log[log.partition_point(|line| line.at < from)..]
             .iter()
             .take_while(|line| line.at < until)
@@ -44,15 +46,10 @@ fn choose(lines: &[&str], id: Option<&str>) -> Vec<String> {
         let is_error = last_error(std::iter::once(line)).is_some();
         (!(names_record && is_error), !is_error, !names_record)
     });
-    indexes.truncate(LINES_PER_STEP);
+    indexes.truncate(MAX_LINES_PER_STEP);
     indexes.sort_unstable();
     indexes
         .into_iter()
-        .map(|index| {
-            without_passwords(lines[index])
-                .chars()
-                .take(MAX_LINE_CHARS)
-                .collect()
-        })
+        .map(|index| lines[index].chars().take(MAX_LINE_CHARS).collect())
         .collect()
 }

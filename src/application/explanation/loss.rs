@@ -1,27 +1,26 @@
-//! Explains an input without an output. Either a consumer has begun behind the record, or
+//! Explains an input without an output. Either a consumer has begun past the record, or
 //! [a commit has passed it](super::passed_record).
 
 use std::time::Duration;
 
 use chronik_report::{Mark, Participant};
+use chronik_supervisor::Fault;
 use chronik_supervisor::traffic::{FetchedRange, Resumption};
 
+use super::Analysis;
 use super::diagnosis::{self, Diagnosis};
-use super::faults::has_broker_fault;
+use super::faults::{active_faults, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
 use super::writes::ends_the_service;
 use crate::checks::FirstBatchBySequence;
 use crate::checks::matching::{Matching, Occurrence};
 
-pub(super) fn explain<'a>(
-    matching: &'a Matching<'a>,
-    input: Occurrence<'a>,
-) -> (StepList<'a>, Diagnosis) {
+pub(super) fn explain<'a>(matching: &'a Matching<'a>, input: Occurrence<'a>) -> Analysis<'a> {
     let commit = matching.times.first_commit_past(input);
     let mut fetches: Vec<_> = matching.times.fetches(input).collect();
     fetches.retain(|fetch| commit.is_none_or(|commit| fetch.at <= commit.at));
-    let (mut steps, diagnosis) = if input.partition.is_none() {
+    let mut analysis = if input.partition.is_none() {
         unpublished(matching)
     } else if let Some(skipped) = skipped_at_start(matching, input, &fetches) {
         skipped
@@ -30,18 +29,15 @@ pub(super) fn explain<'a>(
     } else {
         without_fetch_or_commit(matching, input, &fetches)
     };
-    steps.add_missing_output(matching.rule);
+    analysis.steps.add_missing_output(matching.rule);
     if matching.pairs().next().is_none() {
-        return (steps, diagnosis::NO_OUTPUT_AT_ALL);
+        analysis.diagnosis = diagnosis::NO_OUTPUT_AT_ALL;
     }
-    (steps, diagnosis)
+    analysis
 }
 
 /// An output that a store has had, and has lost at `at`.
-pub(super) fn explain_vanished<'a>(
-    matching: &'a Matching<'a>,
-    at: Duration,
-) -> (StepList<'a>, Diagnosis) {
+pub(super) fn explain_vanished<'a>(matching: &'a Matching<'a>, at: Duration) -> Analysis<'a> {
     let since = matching.topics.settled_at.min(at);
     let mut steps = StepList::new(matching.recording, since);
     steps.add_faults(&(since..=at));
@@ -51,17 +47,17 @@ pub(super) fn explain_vanished<'a>(
     );
     steps.add(
         step_at(at, Participant::test(), &action)
-            .to(steps.names.store())
+            .to(steps.participants.store())
             .marked(Mark::Wrong),
     );
-    (steps, diagnosis::VANISHED)
+    steps.conclude(diagnosis::VANISHED)
 }
 
 /// An input that was committed before its output, although no fault has lost it.
 pub(super) fn explain_early_commit<'a>(
     matching: &'a Matching<'a>,
     input: Occurrence<'a>,
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let times = &matching.times;
     let fetch = times.fetches(input).next();
     let mut steps = StepList::new(matching.recording, fetch.map_or_default(|fetch| fetch.at));
@@ -83,57 +79,33 @@ pub(super) fn explain_early_commit<'a>(
             ),
         );
     }
-    (steps, diagnosis::COMMITTED_FIRST)
+    steps.conclude(diagnosis::COMMITTED_FIRST)
 }
 
 /// The input of a store has no recorded time, so these are the events since the rules last held.
-fn unpublished<'a>(matching: &'a Matching<'a>) -> (StepList<'a>, Diagnosis) {
+fn unpublished<'a>(matching: &'a Matching<'a>) -> Analysis<'a> {
     let traffic = matching.times.traffic;
     let window = matching.topics.settled_at..=traffic.now;
     let mut steps = StepList::new(matching.recording, *window.start());
-    steps.add_trouble(&window);
-    let has_fault = traffic
-        .faults
-        .iter()
-        .any(|period| window.contains(&period.began));
+    steps.add_faults_and_failures(&window);
+    let is_interrupted = active_faults(traffic, &window)
+        .any(|period| ends_the_service(period) || !matches!(period.fault, Fault::Application(_)));
     let diagnosis = match lost_by_producer(matching, &window) {
         Some(diagnosis) => diagnosis,
-        None if has_fault => diagnosis::NOT_SENT_AGAIN,
+        None if is_interrupted => diagnosis::NOT_SENT_AGAIN,
         None => diagnosis::UNEXPLAINED_LOSS,
     };
-    (steps, diagnosis)
+    steps.conclude(diagnosis)
 }
 
-/// `None` unless a consumer has begun behind the record, before any commit had passed it.
+/// `None` unless a consumer has begun past the record, before any commit had passed it.
 fn skipped_at_start<'a>(
     matching: &'a Matching<'a>,
     input: Occurrence<'a>,
     fetches: &[&FetchedRange],
-) -> Option<(StepList<'a>, Diagnosis)> {
+) -> Option<Analysis<'a>> {
     let traffic = matching.times.traffic;
-    let last_fetch = fetches.last().map(|fetch| fetch.at);
-    let committed = matching
-        .times
-        .first_commit_past(input)
-        .map_or(Duration::MAX, |commit| commit.at);
-    let mut reads = traffic
-        .fetches
-        .iter()
-        .filter(|fetch| Some(&fetch.partition) == input.partition);
-    // A consumer that has fetched the record goes on behind it by itself, unless it has ended meanwhile.
-    let restart = match last_fetch {
-        Some(at) => {
-            traffic
-                .faults
-                .iter()
-                .find(|period| ends_the_service(period) && period.began > at)?
-                .began
-        }
-        None => Duration::ZERO,
-    };
-    let next = reads.find(|fetch| {
-        fetch.at > restart && fetch.offsets.start > input.offset && fetch.at < committed
-    })?;
+    let next = first_read_past(matching, input, fetches.last().map(|fetch| fetch.at))?;
     let is_first_of_connection = !traffic.fetches.iter().any(|fetch| {
         fetch.connection == next.connection
             && fetch.partition == next.partition
@@ -149,7 +121,7 @@ fn skipped_at_start<'a>(
         .map_or(matching.topics.settled_at.min(next.at), |fetch| fetch.at);
     let mut steps = StepList::new(matching.recording, since);
     steps.add_fetches(fetches);
-    steps.add_trouble(&(since..=next.at));
+    steps.add_faults_and_failures(&(since..=next.at));
     if fetches.is_empty() {
         steps.add_production(input, next.at, "writes the record");
     }
@@ -168,19 +140,44 @@ fn skipped_at_start<'a>(
     steps.add_fetch(
         next,
         &format!(
-            "reads from offset {}, behind the record{remark}",
+            "reads from offset {}, past the record{remark}",
             next.offsets.start
         ),
     );
     steps.mark(Some(Mark::Wrong));
-    Some((steps, diagnosis))
+    Some(steps.conclude(diagnosis))
+}
+
+/// The first fetch that begins past the record, before any commit has passed it. A consumer that has fetched the record at
+/// `fetched` goes on past it by itself, so only a fetch after the end of that consumer counts.
+fn first_read_past<'a>(
+    matching: &Matching<'a>,
+    input: Occurrence<'_>,
+    fetched: Option<Duration>,
+) -> Option<&'a FetchedRange> {
+    let traffic = matching.times.traffic;
+    let commit = matching.times.first_commit_past(input);
+    let mut ends = traffic
+        .faults
+        .iter()
+        .filter(|period| ends_the_service(period));
+    let restart = match fetched {
+        Some(at) => ends.find(|period| period.began > at)?.began,
+        None => Duration::ZERO,
+    };
+    traffic.fetches.iter().find(|fetch| {
+        Some(&fetch.partition) == input.partition
+            && fetch.offsets.start > input.offset
+            && fetch.at > restart
+            && commit.is_none_or(|commit| fetch.at < commit.at)
+    })
 }
 
 pub(super) fn of_resumption(resumption: &Resumption) -> Diagnosis {
     if resumption.follows_error {
         diagnosis::RESET_AFTER_ERROR
     } else {
-        diagnosis::STARTED_BESIDE_COMMIT
+        diagnosis::IGNORED_COMMITTED_OFFSET
     }
 }
 
@@ -188,7 +185,7 @@ fn without_fetch_or_commit<'a>(
     matching: &'a Matching<'a>,
     input: Occurrence<'a>,
     fetches: &[&FetchedRange],
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let traffic = matching.times.traffic;
     let commit = matching.times.first_commit_past(input);
     let since = fetches
@@ -198,13 +195,13 @@ fn without_fetch_or_commit<'a>(
     let since = since.unwrap_or(matching.topics.settled_at);
     let mut steps = StepList::new(matching.recording, since);
     steps.add_fetches(fetches);
-    steps.add_trouble(&(since..=traffic.now));
+    steps.add_faults_and_failures(&(since..=traffic.now));
     let Some(commit) = commit else {
-        return (steps, diagnosis::UNEXPLAINED_LOSS);
+        return steps.conclude(diagnosis::UNEXPLAINED_LOSS);
     };
     steps.add_commit(commit, ", without having fetched the record");
     steps.mark(Some(Mark::Wrong));
-    (steps, diagnosis::COMMITTED_BEYOND_FETCH)
+    steps.conclude(diagnosis::COMMITTED_BEYOND_FETCH)
 }
 
 /// The cause if the producer could not know that its write was lost.
@@ -221,6 +218,6 @@ pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Opti
     {
         return Some(diagnosis::REUSED_SEQUENCE);
     }
-    (outputs.any(|batch| batch.acks == 0) && has_broker_fault(traffic, window))
+    (outputs.any(|batch| batch.acks == 0) && has_lost_broker(traffic, window))
         .then_some(diagnosis::SENT_WITHOUT_ACKS)
 }

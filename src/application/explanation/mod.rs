@@ -18,10 +18,13 @@ mod steps;
 mod writes;
 mod wrong_output;
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::iter::{empty, once};
 use std::time::Duration;
 
 use chronik_report::{ClientFix, Explanation, Step};
+use indexmap::IndexMap;
 
 pub(crate) use self::client::of_client_problem;
 use self::client_fixes::{CLIENT_FIXES, ClientChange};
@@ -44,27 +47,38 @@ pub(crate) struct Explained {
     restated_by: &'static [FindingKind],
 }
 
-impl Explained {
-    fn new(record: Option<String>, steps: StepList<'_>, diagnosis: Diagnosis) -> Self {
-        let recording = steps.names.recording;
-        let mut explanation = Explanation {
-            record,
-            steps: steps.finish(),
-            cause: diagnosis.cause.map(String::from),
-            fix: Some(diagnosis.fix.into()),
-            client_fixes: client_fixes(recording, diagnosis.changes),
-        };
-        if recording.has_doubt() {
-            // The report has the doubt in their place. Advice for the service could be wrong.
-            explanation = Explanation {
-                record: explanation.record,
-                steps: explanation.steps,
-                ..Explanation::default()
-            };
-        }
+/// The steps and the cause that a recording shows for one problem.
+struct Analysis<'a> {
+    record: Option<String>,
+    steps: StepList<'a>,
+    diagnosis: Diagnosis,
+}
+
+impl Analysis<'_> {
+    /// Names the record whose steps these are.
+    fn about(self, record: String) -> Self {
         Self {
+            record: Some(record),
+            ..self
+        }
+    }
+
+    fn finish(self) -> Explained {
+        let recording = self.steps.participants.recording;
+        let mut explanation = Explanation {
+            record: self.record,
+            steps: self.steps.finish(),
+            ..Explanation::default()
+        };
+        // With a doubt, advice for the service could be wrong. The report has the doubt in its place.
+        if !recording.has_doubt() {
+            explanation.cause = self.diagnosis.cause.map(String::from);
+            explanation.fix = Some(self.diagnosis.fix.into());
+            explanation.client_fixes = client_fixes(recording, self.diagnosis.changes);
+        }
+        Explained {
             explanation,
-            restated_by: diagnosis.restated_by,
+            restated_by: self.diagnosis.restated_by,
         }
     }
 }
@@ -80,103 +94,93 @@ impl Finding {
     }
 }
 
-/// Explains a problem by the affected record with this index. `None` if there is no such record, and for a doubt.
+/// Explains a problem once for each affected record, starting with the one that shows it best. Empty for a doubt.
 pub(crate) fn of_rule_problem<'a>(
     matching: &'a Matching<'a>,
-    problem: &RuleProblem<'a>,
-    index: usize,
-) -> Option<Explained> {
-    let input_of = |output: Occurrence<'a>| matching.inputs.committed[&output.id][0];
-    let (record, (steps, diagnosis)) = match problem {
-        RuleProblem::Lost(inputs) => {
-            let input = *inputs.get(index)?;
-            (Some(input), loss::explain(matching, input))
-        }
-        RuleProblem::Vanished { inputs, at } => (
-            Some(*inputs.get(index)?),
-            loss::explain_vanished(matching, *at),
+    problem: &'a RuleProblem<'a>,
+) -> impl Iterator<Item = Explained> + 'a {
+    analyze(matching, problem).map(Analysis::finish)
+}
+
+fn analyze<'a>(
+    matching: &'a Matching<'a>,
+    problem: &'a RuleProblem<'a>,
+) -> Box<dyn Iterator<Item = Analysis<'a>> + 'a> {
+    let input_of = |output: Occurrence<'a>| matching.inputs.committed[&output.id][0].to_string();
+    match problem {
+        RuleProblem::Lost(inputs) => Box::new(
+            inputs
+                .iter()
+                .map(|input| loss::explain(matching, *input).about(input.to_string())),
         ),
-        RuleProblem::EarlyCommit { first, .. } if index == 0 => {
-            (Some(*first), loss::explain_early_commit(matching, *first))
-        }
+        RuleProblem::Vanished { inputs, at } => Box::new(
+            inputs
+                .iter()
+                .map(|input| loss::explain_vanished(matching, *at).about(input.to_string())),
+        ),
+        RuleProblem::EarlyCommit { first, .. } => Box::new(once(
+            loss::explain_early_commit(matching, *first).about(first.to_string()),
+        )),
         RuleProblem::Stuck { inputs, .. }
         | RuleProblem::Stopped { inputs, .. }
         | RuleProblem::RebalanceLoop { inputs, .. }
-        | RuleProblem::Pending(inputs) => {
-            let input = blocking_inputs(matching, inputs).nth(index)?;
-            (
-                Some(input),
-                stall::explain(matching.recording, input.partition?, input.offset),
-            )
-        }
-        RuleProblem::Repeated(pairs) => {
-            let outputs = *pairs.get(index)?;
-            (
-                Some(input_of(outputs[0])),
-                wrong_output::explain_duplicate(matching, outputs),
-            )
-        }
-        RuleProblem::OutOfOrder(pairs) => {
-            let outputs = *pairs.get(index)?;
-            (
-                Some(input_of(outputs[0])),
-                wrong_output::explain_order(matching, outputs),
-            )
-        }
+        | RuleProblem::Pending(inputs) => Box::new(
+            blocking_inputs(matching, inputs)
+                .into_iter()
+                .filter_map(|input| {
+                    Some(
+                        stall::explain(matching.recording, input.partition?, input.offset)
+                            .about(input.to_string()),
+                    )
+                }),
+        ),
+        RuleProblem::Repeated(pairs) => Box::new(pairs.iter().map(move |outputs| {
+            wrong_output::explain_duplicate(matching, *outputs).about(input_of(outputs[0]))
+        })),
+        RuleProblem::OutOfOrder(pairs) => Box::new(pairs.iter().map(move |outputs| {
+            wrong_output::explain_order(matching, *outputs).about(input_of(outputs[0]))
+        })),
         RuleProblem::WithoutInput(outputs) | RuleProblem::OfAbortedInput(outputs) => {
-            let output = *outputs.get(index)?;
-            let input = matching
-                .inputs
-                .aborted
-                .get(&output.id)
-                .map(|inputs| inputs[0]);
-            (
-                input.or(Some(output)),
-                wrong_output::explain_unexpected(matching, output),
-            )
+            Box::new(outputs.iter().map(|output| {
+                let record = matching
+                    .inputs
+                    .aborted
+                    .get(&output.id)
+                    .map_or(output, |inputs| &inputs[0]);
+                wrong_output::explain_unexpected(matching, *output).about(record.to_string())
+            }))
         }
-        RuleProblem::WrongAmount(totals) if index == 0 => {
+        RuleProblem::WrongAmount(totals) => {
             let input = wrong_output::first_redelivered(matching).filter(|_| !totals.is_too_low());
-            (
-                input,
-                wrong_output::explain_amount(matching, *totals, input),
-            )
+            Box::new(once(Analysis {
+                record: input.map(|input| input.to_string()),
+                ..wrong_output::explain_amount(matching, *totals, input)
+            }))
         }
-        _ => return None,
-    };
-    Some(Explained::new(
-        record.map(|record| record.to_string()),
-        steps,
-        diagnosis,
-    ))
+        RuleProblem::InOpenTransaction(_) | RuleProblem::Undecided(_) => Box::new(empty()),
+    }
 }
 
-/// The first waiting input of each partition. The one that was fetched most often comes first, and else the one that was
-/// fetched first, because it may block the others.
-fn blocking_inputs<'a>(
-    matching: &Matching<'a>,
-    inputs: &[Occurrence<'a>],
-) -> impl Iterator<Item = Occurrence<'a>> {
-    let mut partitions = BTreeSet::new();
-    let mut firsts: Vec<_> = inputs
-        .iter()
-        .copied()
-        .filter(|input| partitions.insert(input.partition))
-        .collect();
-    firsts.sort_by_cached_key(|input| {
-        let fetched = matching.times.fetches(*input).next().map(|fetch| fetch.at);
-        (
-            std::cmp::Reverse(matching.times.fetches(*input).count()),
-            fetched,
-        )
-    });
-    firsts.into_iter()
+/// The first waiting input of each partition. The one that was fetched most often comes first, because it may block the
+/// others.
+fn blocking_inputs<'a>(matching: &Matching<'a>, inputs: &[Occurrence<'a>]) -> Vec<Occurrence<'a>> {
+    let mut firsts = IndexMap::new();
+    for input in inputs {
+        firsts.entry(input.partition).or_insert((0, *input));
+    }
+    for fetch in &matching.times.traffic.fetches {
+        if let Some((fetches, input)) = firsts.get_mut(&Some(&fetch.partition)) {
+            *fetches += usize::from(fetch.offsets.contains(&input.offset));
+        }
+    }
+    firsts.sort_by_key(|_, (fetches, _)| Reverse(*fetches));
+    firsts.into_values().map(|(_, input)| input).collect()
 }
 
 /// The faults and the errors that led up to `at`, and those that followed it.
 pub(crate) fn steps_around(recording: &Recording, at: Duration) -> Vec<Step> {
     let mut steps = events_before(recording, at);
-    steps.add_faults(&(at + Duration::from_micros(1)..=recording.traffic.now));
+    steps.add_faults(&(at.saturating_add(Duration::from_micros(1))..=recording.traffic.now));
     steps.finish()
 }
 
@@ -185,8 +189,8 @@ fn events_before(recording: &Recording, at: Duration) -> StepList<'_> {
         .saturating_sub(LEAD_TIME)
         .max(recording.topics.settled_at.min(at));
     let mut steps = StepList::new(recording, since);
-    steps.add_trouble(&(since..=at));
-    stall::add_errors(&mut steps, &(since..=at));
+    steps.add_faults_and_failures(&(since..=at));
+    steps.add_errors(&(since..=at));
     steps
 }
 

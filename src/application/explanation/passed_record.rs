@@ -7,16 +7,18 @@ use std::time::Duration;
 use chronik_model::rule::Side;
 use chronik_report::Mark;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind};
-use chronik_supervisor::{Fault, ServiceFault};
+use chronik_supervisor::{Fault, FaultApi, ServiceFault};
 
+use super::Analysis;
 use super::client_fixes::ClientChange;
 use super::diagnosis::{self, Diagnosis};
-use super::faults::{has_broker_fault, has_cut_off_dependency};
+use super::faults::{has_cut_off_dependency, has_lost_broker};
 use super::loss::lost_by_producer;
 use super::steps::{StepList, Window};
 use super::writes::{FailedWrite, WriteKind, ends_the_service, failed_writes};
 use crate::checks::matching::{Matching, Occurrence};
 use crate::checks::median_interval;
+use crate::late_output::regular_outputs;
 
 /// Commits that are usually this far apart come from a timer. Auto commit has 5 s by default.
 const TIMER_INTERVAL: Duration = Duration::from_secs(3);
@@ -34,21 +36,39 @@ pub(super) struct PassedRecord<'a> {
     last_attempt: Window,
 }
 
-/// When the service had visibly left the record behind: it has written the output of an input that it fetched after the
-/// commit. The end of the recording if no such output is known.
+/// An event after which a consumer no longer has the records that it had fetched.
+#[derive(Clone, Copy)]
+struct Interruption {
+    at: Duration,
+    kind: InterruptionKind,
+}
+
+/// When the service had visibly gone on without the record: it has written the output of an input beyond the commit. A store
+/// does not say when it got an output, so there the next commit counts. The end of the recording if there is no such event.
 fn went_on_at(
     matching: &Matching<'_>,
     input: Occurrence<'_>,
     commit: &CommittedOffset,
 ) -> Duration {
-    let first_ack = matching
-        .pairs()
-        .filter(|(inputs, _)| {
-            inputs[0].partition == input.partition && inputs[0].offset >= commit.offset
-        })
-        .filter_map(|(_, outputs)| Some(matching.times.acked_batch(outputs[0])?.ended))
-        .min();
-    first_ack.map_or(matching.times.traffic.now, |at| at.max(commit.at) + OVERLAP)
+    let times = &matching.times;
+    let later = if regular_outputs(matching.rule)[0].is_store() {
+        let mut commits = times.traffic.commits.iter();
+        let next = commits.find(|next| {
+            next.partition == commit.partition && next.at > commit.at && next.offset > commit.offset
+        });
+        next.map(|next| next.at)
+    } else {
+        matching
+            .pairs()
+            .filter(|(inputs, _)| {
+                inputs[0].partition == input.partition && inputs[0].offset >= commit.offset
+            })
+            .filter_map(|(_, outputs)| Some(times.acked_batch(outputs[0])?.ended))
+            .min()
+    };
+    later.map_or(times.traffic.now, |at| {
+        at.max(commit.at).saturating_add(OVERLAP)
+    })
 }
 
 impl<'a> PassedRecord<'a> {
@@ -68,51 +88,52 @@ impl<'a> PassedRecord<'a> {
         }
     }
 
-    pub(super) fn explain(&self) -> (StepList<'a>, Diagnosis) {
+    pub(super) fn explain(&self) -> Analysis<'a> {
         let since = self.fetches[0].at;
         let mut steps = StepList::new(self.matching.recording, since);
-        let mut writes = failed_writes(steps.names, &self.last_attempt);
+        let mut writes = failed_writes(steps.participants, &self.last_attempt);
         writes.retain(|write| !write.is_stored);
-        let end = self.first_end(&steps);
-        let (diagnosis, mark) = self.diagnose(&writes, end);
+        let interruption = self.first_interruption(&steps, &writes);
+        let diagnosis = self.diagnose(&writes, interruption);
         // After a failure that the service has ignored, later events no longer matter.
-        let until = match (mark, end) {
-            (Some(Mark::TooEarly), Some((at, _))) => at.max(self.commit.at),
-            (Some(Mark::TooEarly), None) => *self.last_attempt.end(),
-            _ => self.commit.at,
+        let is_early = diagnosis.commit_mark == Some(Mark::TooEarly);
+        let until = match interruption {
+            _ if !is_early => self.commit.at,
+            Some(interruption) => interruption.at.max(self.commit.at),
+            None => *self.last_attempt.end(),
         };
         steps.add_fetches(&self.fetches);
-        steps.add_trouble(&(since..=until));
-        if diagnosis == diagnosis::SKIPPED_ON_REDELIVERY {
-            let first_failure = failed_writes(steps.names, &(since..=until))
-                .first()
-                .map(|write| write.sent);
-            steps.add_requests(
-                &steps.consumer(self.fetches[0]),
-                &(since..=first_failure.unwrap_or(self.fetches[1].at)),
-            );
-        }
-        if diagnosis == diagnosis::COMMITTED_ON_REVOKE {
-            steps.add_rebalance(&self.last_attempt);
-        }
-        self.add_aborted_output(&mut steps);
+        steps.add_faults_and_failures(&(since..=until));
+        self.add_evidence(&mut steps, diagnosis);
         steps.add_commit(self.commit, ", past the record");
-        steps.mark(mark);
-        if mark == Some(Mark::TooEarly) {
-            self.add_resumption(
-                &mut steps,
-                end.map_or(self.commit.at, |(at, _)| at.max(self.commit.at)),
-            );
+        steps.mark(diagnosis.commit_mark);
+        if is_early && interruption.is_some() {
+            self.add_resumption(&mut steps, until);
         }
-        (steps, self.for_output(diagnosis))
+        steps.conclude(self.for_output(diagnosis))
     }
 
-    /// Returns the cause, and the mark for the commit.
-    fn diagnose(
-        &self,
-        writes: &[FailedWrite],
-        end: Option<(Duration, Interruption)>,
-    ) -> (Diagnosis, Option<Mark>) {
+    /// Adds the steps that only this cause needs.
+    fn add_evidence(&self, steps: &mut StepList<'_>, diagnosis: Diagnosis) {
+        let until_commit = self.fetches[0].at..=self.commit.at;
+        if diagnosis == diagnosis::SKIPPED_ON_REDELIVERY {
+            let writes = failed_writes(steps.participants, &until_commit);
+            let until = writes
+                .first()
+                .map_or(self.fetches[1].at, |write| write.sent);
+            steps.add_requests(
+                &steps.consumer(self.fetches[0]),
+                &(self.fetches[0].at..=until),
+            );
+        } else if diagnosis == diagnosis::COMMITTED_ON_REVOKE {
+            steps.add_rebalance(&self.last_attempt);
+        } else if diagnosis == diagnosis::COMMITTED_AFTER_ABORT {
+            steps.add_errors(&until_commit);
+            self.add_aborted_output(steps);
+        }
+    }
+
+    fn diagnose(&self, writes: &[FailedWrite], interruption: Option<Interruption>) -> Diagnosis {
         let traffic = self.matching.times.traffic;
         let has_ignored = |kind| {
             writes.iter().any(|write| {
@@ -123,10 +144,11 @@ impl<'a> PassedRecord<'a> {
             .iter()
             .any(|write| write.kind != WriteKind::RefusedByDependency);
         let until_commit = *self.last_attempt.start()..=self.commit.at;
-        if let Some(diagnosis) = lost_by_producer(self.matching, &self.last_attempt) {
-            return (diagnosis, Some(Mark::TooEarly));
-        }
-        let diagnosis = match end.map(|(_, interruption)| interruption) {
+        let writes_to_kafka = !regular_outputs(self.matching.rule)[0].is_store();
+        match interruption.map(|interruption| interruption.kind) {
+            _ if let Some(diagnosis) = lost_by_producer(self.matching, &self.last_attempt) => {
+                diagnosis
+            }
             _ if self.follows_failed_transaction() => diagnosis::COMMITTED_AFTER_ABORT,
             // A dead letter follows a failed write, so the send is the later failure.
             _ if has_ignored(WriteKind::Kafka) => diagnosis::COMMITTED_AFTER_FAILED_SEND,
@@ -135,76 +157,78 @@ impl<'a> PassedRecord<'a> {
                 diagnosis::COMMITTED_WHILE_CUT_OFF
             }
             _ if self.follows_bad_input() => diagnosis::SKIPPED_WITH_BAD_RECORD,
-            Some(Interruption::Stop) => {
-                return (diagnosis::COMMITTED_ON_STOP, Some(Mark::TooEarly));
-            }
-            Some(Interruption::Crash) => return (self.early_commit(), Some(Mark::TooEarly)),
-            _ if is_unfinished => return (self.early_commit(), Some(Mark::TooEarly)),
-            _ if has_broker_fault(traffic, &until_commit)
-                && !self.matching.rule.outputs[0].is_store() =>
-            {
+            Some(InterruptionKind::Stop) => diagnosis::COMMITTED_ON_STOP,
+            Some(InterruptionKind::Crash) => self.early_commit(),
+            _ if is_unfinished => self.early_commit(),
+            _ if writes_to_kafka && has_lost_broker(traffic, &until_commit) => {
                 diagnosis::COMMITTED_DURING_OUTAGE
             }
-            Some(Interruption::Rebalance) => {
-                return (diagnosis::COMMITTED_ON_REVOKE, Some(Mark::TooEarly));
-            }
+            Some(InterruptionKind::Rebalance) => diagnosis::COMMITTED_ON_REVOKE,
             None if self.fetches.len() > 1 => diagnosis::SKIPPED_ON_REDELIVERY,
             None if has_ignored(WriteKind::RefusedByDependency) => {
                 diagnosis::COMMITTED_AFTER_FAILED_WRITE
             }
-            None => return (diagnosis::UNEXPLAINED_LOSS, None),
-        };
-        (diagnosis, Some(Mark::Wrong))
+            None => diagnosis::UNEXPLAINED_LOSS,
+        }
     }
 
-    /// The first event of the last attempt that has taken the partition from the consumer.
-    fn first_end(&self, steps: &StepList<'_>) -> Option<(Duration, Interruption)> {
+    /// The first event of the last attempt that has taken the partition from the consumer. While one of `writes` has no
+    /// result, that attempt goes on.
+    fn first_interruption(
+        &self,
+        steps: &StepList<'_>,
+        writes: &[FailedWrite],
+    ) -> Option<Interruption> {
         let traffic = self.matching.times.traffic;
-        let fetch = self.fetches[self.fetches.len() - 1];
-        let consumer = steps.consumer(fetch);
-        let is_own = |period| steps.names.target_of(period) == consumer;
-        let ends = traffic
-            .faults
-            .iter()
-            .filter_map(|period| match period.fault {
-                Fault::Application(ServiceFault::Kill) => Some((period.began, Interruption::Crash)),
-                Fault::Application(ServiceFault::Exit) if is_own(period) => {
-                    let mut earlier = traffic
-                        .faults
-                        .iter()
-                        .filter(|other| other.began < period.began && ends_the_service(other));
-                    let is_stop = earlier.next_back().is_some_and(|last| {
-                        last.fault == Fault::Application(ServiceFault::Stop) && is_own(last)
-                    });
-                    Some((
-                        period.began,
-                        if is_stop {
-                            Interruption::Stop
-                        } else {
-                            Interruption::Crash
-                        },
-                    ))
-                }
-                Fault::Application(ServiceFault::Stop) if is_own(period) => {
-                    Some((period.began, Interruption::Stop))
-                }
-                _ => None,
-            });
+        let consumer = steps.consumer(self.fetches[self.fetches.len() - 1]);
+        let own_ends = traffic.faults.iter().filter(|period| {
+            ends_the_service(period)
+                && (period.fault == Fault::Application(ServiceFault::Kill)
+                    || steps.participants.target_of(period) == consumer)
+        });
+        // A service may still fetch after its SIGTERM, and then the exit is the first end in the window.
+        let mut is_stopping = false;
+        let ends = own_ends.map(|period| {
+            let is_stop = period.fault == Fault::Application(ServiceFault::Stop);
+            let follows_stop = std::mem::replace(&mut is_stopping, is_stop)
+                && period.fault == Fault::Application(ServiceFault::Exit);
+            let kind = if is_stop || follows_stop {
+                InterruptionKind::Stop
+            } else {
+                InterruptionKind::Crash
+            };
+            Interruption {
+                at: period.began,
+                kind,
+            }
+        });
         let rebalances = traffic
             .incidents
             .iter()
             .filter(|incident| incident.kind == IncidentKind::Rebalance)
-            .map(|join| (join.at, Interruption::Rebalance));
+            .map(|join| Interruption {
+                at: join.at,
+                kind: InterruptionKind::Rebalance,
+            });
+        let is_waiting = writes.iter().any(|write| write.noticed.is_none());
+        let window = *self.last_attempt.start()..=if is_waiting {
+            traffic.now
+        } else {
+            *self.last_attempt.end()
+        };
         ends.chain(rebalances)
-            .filter(|(at, _)| self.last_attempt.contains(at))
-            .min_by_key(|(at, _)| *at)
+            .filter(|interruption| window.contains(&interruption.at))
+            .min_by_key(|interruption| interruption.at)
     }
 
     fn follows_failed_transaction(&self) -> bool {
         let traffic = self.matching.times.traffic;
         let until_commit = *self.last_attempt.start()..self.commit.at;
         let has_error = traffic.incidents.iter().any(|incident| {
-            incident.kind != IncidentKind::Rebalance && until_commit.contains(&incident.at)
+            matches!(
+                incident.kind,
+                IncidentKind::Error(FaultApi::TxnOffsetCommit | FaultApi::EndTxn, _)
+            ) && until_commit.contains(&incident.at)
         });
         let has_abort = traffic
             .transaction_ends
@@ -214,16 +238,18 @@ impl<'a> PassedRecord<'a> {
             || (self.commit.transactional && (has_abort || has_error))
     }
 
-    /// Whether the test has written a bad record into the same fetch.
+    /// Whether the test has written a bad record before this one, into the same fetch.
     fn follows_bad_input(&self) -> bool {
         let bad = self
             .input
             .partition
             .and_then(|partition| self.matching.topics.bad_inputs.get(partition));
         bad.is_some_and(|bad| {
-            self.fetches
-                .iter()
-                .any(|fetch| bad.range(fetch.offsets.clone()).next().is_some())
+            self.fetches.iter().any(|fetch| {
+                bad.range(fetch.offsets.start..self.input.offset)
+                    .next()
+                    .is_some()
+            })
         })
     }
 
@@ -284,15 +310,14 @@ impl<'a> PassedRecord<'a> {
                 .iter()
                 .find(|fetch| fetch.partition == resumption.partition && fetch.at >= resumption.at)
         });
-        if let Some(fetch) = fetch.filter(|fetch| self.last_attempt.contains(&fetch.at)) {
+        if let Some(fetch) = fetch {
             steps.add_fetch(fetch, &format!("resumes at offset {}", fetch.offsets.start));
         }
     }
 }
 
-/// An event after which a consumer no longer has the records that it had fetched.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Interruption {
+#[derive(Clone, Copy)]
+enum InterruptionKind {
     /// A kill, or an exit that the test has not asked for.
     Crash,
     Stop,

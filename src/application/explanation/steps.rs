@@ -3,34 +3,38 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use chronik_client::ErrorCode;
 use chronik_model::Micros;
 use chronik_model::rule::{Rule, Side};
 use chronik_report::{Mark, Participant, Role, Step};
+use chronik_supervisor::FaultApi;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind, SentBatch};
 use indexmap::{IndexMap, IndexSet};
 
-use super::faults::{active_faults, fault_step};
+use super::Analysis;
+use super::diagnosis::Diagnosis;
+use super::faults::{active_faults, fault_step, injected_error, request_name};
 use super::participants::{Participants, kafka};
 use super::writes::{FailedWrite, failed_writes, was_held};
 use crate::Recording;
 use crate::checks::matching::Occurrence;
 use crate::late_output::regular_outputs;
-use crate::report::format::format_seconds;
+use crate::report::format::format_count;
 use crate::service_history::{DependencyRequest, RequestResult};
 
-/// An explanation has at most this many steps. Of more, it keeps the marked ones, the first ones and the last ones.
+/// An explanation has at most this many steps. If there are more, it keeps the marked ones, the first ones and the last ones.
 const MAX_STEPS: usize = 12;
 /// One step names this many different requests to a dependency.
 const MAX_REQUEST_NAMES: usize = 4;
 /// Equal steps within this time are one event, such as the failure of a request with several batches.
-const AT_ONCE: Duration = Duration::from_millis(50);
+const ONE_EVENT: Duration = Duration::from_millis(50);
 
 /// The times in which events count, from the start of the cluster.
 pub(super) type Window = RangeInclusive<Duration>;
 
 /// Collects steps in any order.
 pub(super) struct StepList<'a> {
-    pub names: Participants<'a>,
+    pub participants: Participants<'a>,
     steps: Vec<Step>,
 }
 
@@ -43,7 +47,7 @@ impl<'a> StepList<'a> {
     /// `since` is the time of the first step.
     pub(super) fn new(recording: &'a Recording, since: Duration) -> Self {
         Self {
-            names: Participants::new(recording, since),
+            participants: Participants::new(recording, since),
             steps: Vec::new(),
         }
     }
@@ -66,7 +70,7 @@ impl<'a> StepList<'a> {
 
     /// Adds the write of an input. Only its timestamp gives the time, and a producer may set any, so `latest` bounds it.
     pub(super) fn add_production(&mut self, input: Occurrence<'_>, latest: Duration, action: &str) {
-        let recording = self.names.recording;
+        let recording = self.participants.recording;
         let batch = input
             .partition
             .and_then(|partition| recording.topics.logs[partition].batch_at(input.offset));
@@ -95,17 +99,17 @@ impl<'a> StepList<'a> {
 
     /// The instance that has made this fetch.
     pub(super) fn consumer(&self, fetch: &FetchedRange) -> Participant {
-        self.names.service_on(fetch.connection, fetch.at)
+        self.participants.service_on(fetch.connection, fetch.at)
     }
 
     /// A commit has no recorded connection. Its sender is the instance that has last fetched the partition.
     pub(super) fn add_commit(&mut self, commit: &CommittedOffset, remark: &str) {
-        let fetches = &self.names.recording.traffic.fetches;
+        let fetches = &self.participants.recording.traffic.fetches;
         let consumer = fetches
             .iter()
             .rfind(|fetch| fetch.partition == commit.partition && fetch.at <= commit.at)
-            .map_or(self.names.service_at(commit.at), |fetch| {
-                self.names.service_on(fetch.connection, commit.at)
+            .map_or(self.participants.service_at(commit.at), |fetch| {
+                self.participants.service_on(fetch.connection, commit.at)
             });
         let place = if commit.transactional {
             " in a transaction"
@@ -118,16 +122,16 @@ impl<'a> StepList<'a> {
 
     /// Adds a batch that Kafka has acknowledged, at the time of that acknowledgment.
     pub(super) fn add_ack(&mut self, batch: &SentBatch, action: &str) {
-        let producer = self.names.service_on(batch.connection, batch.sent);
+        let producer = self.participants.service_on(batch.connection, batch.sent);
         self.add(step_at(batch.ended, producer, action).to(kafka()));
     }
 
     /// Adds the faults that were active in the window, and what happened to the service's processes.
     pub(super) fn add_faults(&mut self, window: &Window) {
-        let names = self.names;
-        let faults = active_faults(&names.recording.traffic, window);
+        let participants = self.participants;
+        let faults = active_faults(&participants.recording.traffic, window);
         self.steps
-            .extend(faults.filter_map(|period| fault_step(names, period)));
+            .extend(faults.filter_map(|period| fault_step(participants, period)));
     }
 
     pub(super) fn add_failed_writes(&mut self, writes: &[FailedWrite]) {
@@ -136,22 +140,52 @@ impl<'a> StepList<'a> {
     }
 
     /// Adds the faults, the failed writes and the aborted transactions of the window.
-    pub(super) fn add_trouble(&mut self, window: &Window) {
+    pub(super) fn add_faults_and_failures(&mut self, window: &Window) {
         self.add_faults(window);
-        self.add_failed_writes(&failed_writes(self.names, window));
-        let ends = &self.names.recording.traffic.transaction_ends;
+        self.add_failed_writes(&failed_writes(self.participants, window));
+        let ends = &self.participants.recording.traffic.transaction_ends;
         for end in ends
             .iter()
             .filter(|end| !end.is_commit && window.contains(&end.sent))
         {
-            let producer = self.names.service_on(end.connection, end.sent);
+            let producer = self.participants.service_on(end.connection, end.sent);
             self.add(step_at(end.sent, producer, "aborts its transaction").to(kafka()));
+        }
+    }
+
+    /// Adds the errors that Kafka has returned by itself. Other steps show those of batches, and the injected ones.
+    pub(super) fn add_errors(&mut self, window: &Window) {
+        let traffic = &self.participants.recording.traffic;
+        let injected: Vec<_> = active_faults(traffic, window)
+            .filter_map(injected_error)
+            .collect();
+        for incident in traffic
+            .incidents
+            .iter()
+            .filter(|incident| window.contains(&incident.at))
+        {
+            if let IncidentKind::Error(api, code) = incident.kind
+                && api != FaultApi::Produce
+                && !injected.contains(&code)
+            {
+                let action = format!(
+                    "sends {}, and gets {}",
+                    request_name(api),
+                    ErrorCode(code).name()
+                );
+                let step = step_at(
+                    incident.at,
+                    self.participants.service_at(incident.at),
+                    &action,
+                );
+                self.add(step.to(kafka()).failed());
+            }
         }
     }
 
     /// Adds the first rebalance of the window.
     pub(super) fn add_rebalance(&mut self, window: &Window) {
-        let incidents = &self.names.recording.traffic.incidents;
+        let incidents = &self.participants.recording.traffic.incidents;
         let first = incidents.iter().find(|incident| {
             incident.kind == IncidentKind::Rebalance && window.contains(&incident.at)
         });
@@ -161,15 +195,15 @@ impl<'a> StepList<'a> {
 
     /// Adds the successful requests that `sender` has made to dependencies. One step has all those between two faults.
     pub(super) fn add_requests(&mut self, sender: &Participant, window: &Window) {
-        let recording = self.names.recording;
+        let recording = self.participants.recording;
         let mut runs = IndexMap::<_, (Duration, IndexSet<&str>)>::new();
         for request in &recording.service.requests {
             if window.contains(&request.sent)
                 && is_plain_success(request)
-                && self.names.sender_of(request) == *sender
+                && self.participants.sender_of(request) == *sender
             {
                 let earlier_faults = recording.traffic.faults.iter().filter(|period| {
-                    period.began < request.sent && fault_step(self.names, period).is_some()
+                    period.began < request.sent && fault_step(self.participants, period).is_some()
                 });
                 let key = (earlier_faults.count(), request.port);
                 let (_, kinds) = runs.entry(key).or_insert((request.sent, IndexSet::new()));
@@ -177,12 +211,15 @@ impl<'a> StepList<'a> {
             }
         }
         for ((_, port), (sent, kinds)) in runs {
-            let step = step_at(
+            let mut step = step_at(
                 sent,
                 sender.clone(),
                 &format!("sends {}", list_requests(&kinds)),
             );
-            self.add(step.to(self.names.dependency(port)));
+            if self.steps.iter().any(|earlier| earlier.text == step.text) {
+                step.text.push_str(" again");
+            }
+            self.add(step.to(self.participants.dependency(port)));
         }
     }
 
@@ -195,7 +232,8 @@ impl<'a> StepList<'a> {
         let latest = of_service
             .max_by_key(|step| step.at)
             .map(|step| step.from.clone());
-        let sender = latest.unwrap_or_else(|| self.names.service_at(self.names.since));
+        let sender =
+            latest.unwrap_or_else(|| self.participants.service_at(self.participants.since));
         self.add(Step {
             text: event.to_owned(),
             ..Step::new(None, sender, "").to(receiver)
@@ -210,9 +248,17 @@ impl<'a> StepList<'a> {
 
     pub(super) fn receiver_of_outputs(&self, rule: &Rule) -> Participant {
         if regular_outputs(rule)[0].is_store() {
-            self.names.store()
+            self.participants.store()
         } else {
             kafka()
+        }
+    }
+
+    pub(super) fn conclude(self, diagnosis: Diagnosis) -> Analysis<'a> {
+        Analysis {
+            record: None,
+            steps: self,
+            diagnosis,
         }
     }
 
@@ -264,10 +310,10 @@ fn merge(mut repetitions: Vec<Step>) -> Step {
     let count = repetitions.len();
     let last = repetitions[count - 1].at;
     let mut first = repetitions.swap_remove(0);
-    let last = last.filter(|last| first.at.is_some_and(|at| last.since(at) > AT_ONCE));
+    let last = last.filter(|last| first.at.is_some_and(|at| last.since(at) > ONE_EVENT));
     if let Some(last) = last {
-        let until = format_seconds(last.duration());
-        first.text = format!("{} ({count} times, until {until})", first.text);
+        let until = last.duration().as_secs_f64();
+        first.text = format!("{} ({count} times, until {until:.3} s)", first.text);
     }
     first
 }
@@ -288,8 +334,8 @@ fn shorten(steps: Vec<Step>) -> Vec<Step> {
     }
     if let Some(first) = left_out.first() {
         let action = format!(
-            "has recorded {} more events, which are left out here",
-            left_out.len()
+            "leaves out {} here",
+            format_count(left_out.len() as u64, "event")
         );
         kept.push(Step::new(first.at, Participant::test(), &action));
         kept.sort_by_key(|step| step.at.unwrap_or(Micros::MAX));

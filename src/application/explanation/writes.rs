@@ -43,8 +43,8 @@ pub(super) enum WriteKind {
 }
 
 /// The failed writes that overlap the window, in the order in which they were sent.
-pub(super) fn failed_writes(names: Participants<'_>, window: &Window) -> Vec<FailedWrite> {
-    let recording = names.recording;
+pub(super) fn failed_writes(participants: Participants<'_>, window: &Window) -> Vec<FailedWrite> {
+    let recording = participants.recording;
     let overlaps = |from: Duration, to: Option<Duration>| {
         from <= *window.end() && to.is_none_or(|to| to >= *window.start())
     };
@@ -72,14 +72,14 @@ pub(super) fn failed_writes(names: Participants<'_>, window: &Window) -> Vec<Fai
             .unacked_hashes()
             .iter()
             .all(|digest| !unstored.contains(digest)),
-        ..failed_batch(names, batch)
+        ..failed_batch(participants, batch)
     });
     let requests = recording
         .service
         .requests
         .iter()
         .filter(|request| overlaps(request.sent, request.ended) && !request.is_routine)
-        .filter_map(|request| failed_request(names, request));
+        .filter_map(|request| failed_request(participants, request));
     let mut all: Vec<_> = holds.chain(batches).chain(requests).collect();
     all.sort_by_key(|write| write.sent);
     all
@@ -108,7 +108,7 @@ fn unstored_digests(recording: &Recording, batches: &[&SentBatch]) -> HashSet<u6
 pub(super) fn was_held(request: &DependencyRequest) -> bool {
     request
         .delivered
-        .is_some_and(|at| at > request.sent + MIN_HOLD)
+        .is_some_and(|at| at.saturating_sub(request.sent) > MIN_HOLD)
 }
 
 /// A kill, a SIGTERM or an exit.
@@ -120,8 +120,12 @@ pub(super) fn ends_the_service(period: &FaultPeriod) -> bool {
 }
 
 fn produce_holds(traffic: &Traffic) -> impl Iterator<Item = &FaultPeriod> {
-    traffic.faults.iter().filter(|period| {
-        matches!(&period.fault, Fault::Client(client) if matches!(client.effect, ClientEffect::HoldRequests(FaultApi::Produce) | ClientEffect::HoldWrites(_)))
+    traffic.faults.iter().filter(|period| match &period.fault {
+        Fault::Client(client) => matches!(
+            client.effect,
+            ClientEffect::HoldRequests(FaultApi::Produce) | ClientEffect::HoldWrites(_)
+        ),
+        _ => false,
     })
 }
 
@@ -147,8 +151,8 @@ fn has_ended_with_service(traffic: &Traffic, at: Duration) -> bool {
     })
 }
 
-pub(super) fn failed_batch(names: Participants<'_>, batch: &SentBatch) -> FailedWrite {
-    let traffic = &names.recording.traffic;
+pub(super) fn failed_batch(participants: Participants<'_>, batch: &SentBatch) -> FailedWrite {
+    let traffic = &participants.recording.traffic;
     let error = match batch.result {
         BatchResult::Unacked { error, .. } => error,
         BatchResult::Acked { .. } => None,
@@ -162,7 +166,7 @@ pub(super) fn failed_batch(names: Participants<'_>, batch: &SentBatch) -> Failed
         None if is_held => is_noticed.then(|| "stops waiting for the response".into()),
         None => Some(format!("{sends}, and gets no response")),
     };
-    let producer = names.service_on(batch.connection, batch.sent);
+    let producer = participants.service_on(batch.connection, batch.sent);
     FailedWrite {
         kind: WriteKind::Kafka,
         sent: batch.sent,
@@ -176,14 +180,17 @@ pub(super) fn failed_batch(names: Participants<'_>, batch: &SentBatch) -> Failed
 }
 
 /// `None` for a request that has succeeded without a delay.
-fn failed_request(names: Participants<'_>, request: &DependencyRequest) -> Option<FailedWrite> {
-    let dependency = names.dependency(request.port);
+fn failed_request(
+    participants: Participants<'_>,
+    request: &DependencyRequest,
+) -> Option<FailedWrite> {
+    let dependency = participants.dependency(request.port);
     let name = if request.summary.is_empty() {
         "a request"
     } else {
         &request.summary
     };
-    let traffic = &names.recording.traffic;
+    let traffic = &participants.recording.traffic;
     let is_noticed = |at: &Duration| match request.result {
         RequestResult::Answered => false,
         RequestResult::NoResponse => !has_ended_with_service(traffic, *at),
@@ -195,12 +202,12 @@ fn failed_request(names: Participants<'_>, request: &DependencyRequest) -> Optio
         _ if was_held(request) => format!("sends {name}; the test holds it back"),
         RequestResult::Answered => return None,
         RequestResult::NoResponse if request.delivered.is_none() => {
-            let fate = if noticed.is_some() {
+            let verb = if noticed.is_some() {
                 "drops it"
             } else {
                 "holds it back"
             };
-            format!("sends {name}; the test {fate}")
+            format!("sends {name}; the test {verb}")
         }
         RequestResult::NoResponse => format!("sends {name}, which arrives, but gets no response"),
         RequestResult::InjectedError(text) | RequestResult::Error(text) if text.is_empty() => {
@@ -211,12 +218,16 @@ fn failed_request(names: Participants<'_>, request: &DependencyRequest) -> Optio
         }
     };
     let mut steps = vec![
-        step_at(request.sent, names.sender_of(request), &action)
+        step_at(request.sent, participants.sender_of(request), &action)
             .to(dependency.clone())
             .failed(),
     ];
     if let Some(delivered) = request.delivered.filter(|_| was_held(request)) {
-        steps.push(step_at(delivered, dependency, &format!("now gets {name}")));
+        steps.push(step_at(
+            delivered,
+            dependency,
+            &format!("receives {name} only now"),
+        ));
     }
     Some(FailedWrite {
         kind: match request.result {

@@ -1,23 +1,26 @@
 //! Explains an output that is repeated, out of order or without an input, and an amount that is wrong.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use chronik_report::{Mark, Participant};
 use chronik_supervisor::traffic::{FetchedRange, SentBatch};
 use chronik_supervisor::{Fault, ServiceFault};
 
+use super::Analysis;
 use super::diagnosis::{self, Diagnosis};
 use super::participants::kafka;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
-use super::writes::{WriteKind, failed_batch, failed_writes};
+use super::writes::{WriteKind, ends_the_service, failed_batch, failed_writes};
 use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
+use crate::report::format::format_amount;
 
 /// The first and the last output of one input.
 pub(super) fn explain_duplicate<'a>(
     matching: &'a Matching<'a>,
     outputs: [Occurrence<'a>; 2],
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let input = matching.inputs.committed[&outputs[0].id][0];
     let fetches: Vec<_> = matching.times.fetches(input).collect();
     let since = fetches
@@ -37,14 +40,25 @@ pub(super) fn explain_duplicate<'a>(
         );
         diagnosis
     };
-    let has_repeated_input = input
-        .partition
-        .is_some_and(|partition| matching.topics.bad_inputs.contains_key(partition));
     match diagnosis.cause {
-        None if has_repeated_input => (steps, diagnosis::INPUT_REPEATED),
-        None if input.partition.is_none() => (steps, diagnosis::PUBLISHED_TWICE),
-        _ => (steps, diagnosis),
+        None if is_repeated_input(matching, input) => steps.conclude(diagnosis::INPUT_REPEATED),
+        None if input.partition.is_none() => steps.conclude(diagnosis::PUBLISHED_TWICE),
+        _ => steps.conclude(diagnosis),
     }
+}
+
+/// Whether the test has written this input a second time.
+fn is_repeated_input(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
+    input.partition.is_some_and(|partition| {
+        let digest_at = |offset| matching.topics.logs[partition].digest_at(offset);
+        let mut bad = matching
+            .topics
+            .bad_inputs
+            .get(partition)
+            .into_iter()
+            .flatten();
+        bad.any(|offset| digest_at(*offset) == digest_at(input.offset))
+    })
 }
 
 fn repeated_in_topic<'a>(
@@ -57,9 +71,9 @@ fn repeated_in_topic<'a>(
     let [first, last] = outputs.map(|output| matching.times.acked_batch(output));
     let until = last.map_or(traffic.now, |batch| batch.ended);
     let fetches = Vec::from_iter(fetches.iter().copied().filter(|fetch| fetch.at <= until));
-    let window = steps.names.since..=until;
+    let window = steps.participants.since..=until;
     steps.add_fetches(&fetches);
-    steps.add_trouble(&window);
+    steps.add_faults_and_failures(&window);
     if let Some(batch) = first {
         steps.add_ack(
             batch,
@@ -116,11 +130,11 @@ fn repeated_in_store(
     fetches: &[&FetchedRange],
 ) -> Diagnosis {
     let traffic = matching.times.traffic;
-    let since = steps.names.since;
-    let writes = failed_writes(steps.names, &(since..=traffic.now));
+    let since = steps.participants.since;
+    let writes = failed_writes(steps.participants, &(since..=traffic.now));
     steps.add_fetches(fetches);
     let [first, again, ..] = fetches else {
-        steps.add_trouble(&(since..=traffic.now));
+        steps.add_faults_and_failures(&(since..=traffic.now));
         let has_lost_response = writes
             .iter()
             .any(|write| write.kind == WriteKind::Dependency && write.may_be_stored);
@@ -132,7 +146,9 @@ fn repeated_in_store(
     };
     let commit = traffic.commits.iter().find(|commit| commit.at > again.at);
     let second_end = commit.map_or(traffic.now, |commit| commit.at);
-    let resumed = find_event(matching, &(again.at..=traffic.now), ServiceFault::Resume);
+    let resumed = find_event(matching, &(first.at..=again.at), ServiceFault::Pause).and(
+        find_event(matching, &(again.at..=traffic.now), ServiceFault::Resume),
+    );
     // A resumed instance finishes its record before it learns that it has lost the partition.
     let first_end = match resumed {
         Some(at) => traffic
@@ -144,7 +160,7 @@ fn repeated_in_store(
             .first()
             .map_or(again.at, |write| write.sent.min(again.at)),
     };
-    steps.add_trouble(&(since..=first_end.max(second_end)));
+    steps.add_faults_and_failures(&(since..=first_end.max(second_end)));
     steps.add_requests(&steps.consumer(first), &(since..=first_end));
     steps.add_requests(&steps.consumer(again), &(again.at..=second_end));
     if resumed.is_some() {
@@ -157,10 +173,10 @@ fn repeated_in_store(
 /// A restart also causes a rebalance, which explains nothing.
 fn add_rebalance_of_running_service(steps: &mut StepList<'_>, fetches: &[&FetchedRange]) {
     let between = fetches[0].at..=fetches[1].at;
-    let faults = &steps.names.recording.traffic.faults;
+    let faults = &steps.participants.recording.traffic.faults;
     if !faults
         .iter()
-        .any(|period| between.contains(&period.began) && super::writes::ends_the_service(period))
+        .any(|period| between.contains(&period.began) && ends_the_service(period))
     {
         steps.add_rebalance(&between);
     }
@@ -195,7 +211,7 @@ fn place(output: Occurrence<'_>) -> String {
 pub(super) fn explain_order<'a>(
     matching: &'a Matching<'a>,
     [overtaken, later]: [Occurrence<'a>; 2],
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let input = matching.inputs.committed[&overtaken.id][0];
     let fetch = matching.times.fetches(input).next();
     let since = fetch.map_or(matching.topics.settled_at, |fetch| fetch.at);
@@ -206,7 +222,7 @@ pub(super) fn explain_order<'a>(
     steps.add_faults(&(since..=until));
     let attempts = earlier_attempts(matching, overtaken, until);
     for batch in &attempts {
-        steps.add_failed_writes(&[failed_batch(steps.names, batch)]);
+        steps.add_failed_writes(&[failed_batch(steps.participants, batch)]);
     }
     if let Some(batch) = matching.times.acked_batch(later) {
         let id = later.short_id();
@@ -246,7 +262,7 @@ pub(super) fn explain_order<'a>(
     } else {
         diagnosis::UNEXPLAINED_ORDER
     };
-    (steps, diagnosis)
+    steps.conclude(diagnosis)
 }
 
 /// The failed batches that had this very output.
@@ -255,11 +271,10 @@ fn earlier_attempts<'a>(
     output: Occurrence<'_>,
     until: Duration,
 ) -> Vec<&'a SentBatch> {
-    let stored = output
+    let digest = output
         .partition
-        .and_then(|partition| matching.topics.logs[partition].batch_at(output.offset));
-    let Some(digest) = stored.map(|batch| batch.digests[(output.offset - batch.offset) as usize])
-    else {
+        .and_then(|partition| matching.topics.logs[partition].digest_at(output.offset));
+    let Some(digest) = digest else {
         return Vec::new();
     };
     let batches = matching.times.traffic.batches.iter();
@@ -272,7 +287,7 @@ fn earlier_attempts<'a>(
 pub(super) fn explain_unexpected<'a>(
     matching: &'a Matching<'a>,
     output: Occurrence<'a>,
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let traffic = matching.times.traffic;
     let input = matching
         .inputs
@@ -314,12 +329,12 @@ pub(super) fn explain_unexpected<'a>(
         Some(_) => diagnosis::READ_ABORTED,
         None => diagnosis::OUTPUT_WITHOUT_INPUT,
     };
-    (steps, diagnosis)
+    steps.conclude(diagnosis)
 }
 
 /// The first input that was fetched twice since the rules last held.
 pub(super) fn first_redelivered<'a>(matching: &Matching<'a>) -> Option<Occurrence<'a>> {
-    let mut ends = std::collections::HashMap::new();
+    let mut ends = HashMap::new();
     let again = matching
         .times
         .traffic
@@ -347,7 +362,7 @@ pub(super) fn explain_amount<'a>(
     matching: &'a Matching<'a>,
     totals: Totals,
     redelivered: Option<Occurrence<'a>>,
-) -> (StepList<'a>, Diagnosis) {
+) -> Analysis<'a> {
     let traffic = matching.times.traffic;
     let fetches: Vec<_> = redelivered
         .into_iter()
@@ -358,8 +373,7 @@ pub(super) fn explain_amount<'a>(
         .map_or(matching.topics.settled_at, |fetch| fetch.at);
     let mut steps = StepList::new(matching.recording, since);
     let repetition = repeated_in_store(matching, &mut steps, &fetches);
-    let [found, expected] =
-        [totals.found, totals.expected].map(crate::report::format::format_amount);
+    let [found, expected] = [totals.found, totals.expected].map(format_amount);
     add_result(
         matching,
         &mut steps,
@@ -370,10 +384,14 @@ pub(super) fn explain_amount<'a>(
         diagnosis::UNEXPLAINED_AMOUNT
     } else if totals.is_too_low() {
         diagnosis::UNCOUNTED
-    } else if repetition.cause.is_some() || !matching.topics.bad_inputs.is_empty() {
+    } else if repetition.cause.is_some() || has_repeated_input(matching) {
         diagnosis::COUNTED_AGAIN
     } else {
         diagnosis::UNEXPLAINED_AMOUNT
     };
-    (steps, diagnosis)
+    steps.conclude(diagnosis)
+}
+
+fn has_repeated_input(matching: &Matching<'_>) -> bool {
+    !matching.topics.bad_inputs.is_empty() && !matching.topics.has_unreadable_input
 }

@@ -6,7 +6,7 @@ use chronik_supervisor::traffic::Traffic;
 use chronik_supervisor::{ClientEffect, ClientFault, DependencyFault, Fault, ServiceFault};
 
 /// Formats a time as `3.10 s`.
-pub(crate) fn format_seconds(time: Duration) -> String {
+pub fn format_seconds(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 

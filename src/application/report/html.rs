@@ -1,5 +1,7 @@
 //! The web page about the user's application. It opens with the explanation of the failure.
 
+use std::collections::HashSet;
+
 use chronik_model::Micros;
 use chronik_report::{Explanation, Page, Step, badge};
 use maud::{Markup, PreEscaped, html};
@@ -7,6 +9,7 @@ use maud::{Markup, PreEscaped, html};
 use super::format::{format_count, format_seconds};
 use super::timeline::{Timeline, describe_fault_period};
 use super::{ApplicationReport, NOT_VISIBLE, Section};
+use crate::Recording;
 use crate::checks::check_rule;
 use crate::checks::matching::Matching;
 use crate::explanation;
@@ -18,7 +21,13 @@ const MAX_LOG_LINES: usize = 1000;
 /// The timeline can follow at most this many records.
 const MAX_RECORDS: usize = 2000;
 /// Each explanation reads the whole recording. For a large one, the page has only as many as read this many events.
-const MAX_EVENTS_READ: usize = 20_000_000;
+const MAX_EVENTS_READ: usize = 10_000_000;
+
+struct AffectedRecords {
+    groups: Vec<RecordGroup>,
+    /// False if the recording is too large to explain all.
+    is_complete: bool,
+}
 
 /// Affected records that have the same steps.
 struct RecordGroup {
@@ -127,8 +136,11 @@ fn section(section: &Section<'_>, main: Option<&Finding>) -> Markup {
 fn timeline(report: &ApplicationReport) -> Markup {
     let faults = &report.recording.traffic.faults;
     let data = serde_json::to_string(&Timeline::of(report)).expect("a timeline is plain data");
-    let main_cause = report.explanation().and_then(|main| main.cause.as_ref());
-    let (groups, is_complete) = affected_records(report);
+    let main_advice = report.explanation().map(|main| (&main.cause, &main.fix));
+    let AffectedRecords {
+        groups,
+        is_complete,
+    } = AffectedRecords::of(report);
     let count: usize = groups.iter().map(|group| group.names.len()).sum();
     html! {
         noscript { p { "The timeline needs JavaScript." } }
@@ -157,7 +169,7 @@ fn timeline(report: &ApplicationReport) -> Markup {
         }
         @for group in &groups {
             div.followed hidden data-steps=(step_times(&group.explanation.steps)) {
-                @if group.explanation.cause.as_ref() == main_cause { (group.explanation.diagram()) } @else { (group.explanation.html()) }
+                @if main_advice == Some((&group.explanation.cause, &group.explanation.fix)) { (group.explanation.diagram()) } @else { (group.explanation.html()) }
             }
         }
         details.changes {
@@ -176,55 +188,69 @@ fn step_times(steps: &[Step]) -> String {
     serde_json::to_string(&times).expect("times are plain data")
 }
 
-/// Explains each record that breaks a rule. Also returns whether those are all.
-fn affected_records(report: &ApplicationReport) -> (Vec<RecordGroup>, bool) {
-    let recording = &report.recording;
-    let traffic = &recording.traffic;
-    let events = traffic.batches.len()
-        + traffic.fetches.len()
-        + traffic.commits.len()
-        + recording.service.requests.len();
-    let limit = (MAX_EVENTS_READ / events.max(1)).clamp(1, MAX_RECORDS);
-    let mut explanations = Vec::from_iter(report.explanation().cloned());
-    for rule in recording
-        .options
-        .rules
-        .iter()
-        .filter(|_| report.main_finding().is_some())
-    {
-        let matching = Matching::new(rule, recording);
-        for problem in check_rule(&matching)
+impl AffectedRecords {
+    /// Explains each record that breaks a rule, as far as the size of the recording allows.
+    fn of(report: &ApplicationReport) -> Self {
+        let recording = &report.recording;
+        let limit = (MAX_EVENTS_READ / event_count(report).max(1)).clamp(1, MAX_RECORDS);
+        let mut explanations = Vec::from_iter(report.explanation().cloned());
+        for rule in recording
+            .options
+            .rules
             .iter()
-            .filter(|problem| problem.breaks_the_rule())
+            .filter(|_| report.main_finding().is_some())
         {
-            let all =
-                (0..).map_while(|index| explanation::of_rule_problem(&matching, problem, index));
+            let matching = Matching::new(rule, recording);
+            let problems = check_rule(&matching);
+            let all = problems
+                .iter()
+                .filter(|problem| problem.breaks_the_rule())
+                .flat_map(|problem| explanation::of_rule_problem(&matching, problem));
             let room = (limit + 1).saturating_sub(explanations.len());
             explanations.extend(all.take(room).map(|explained| explained.explanation));
         }
-    }
-    let is_complete = explanations.len() <= limit;
-    let mut groups = Vec::<RecordGroup>::new();
-    let mut names = std::collections::HashSet::new();
-    for mut explanation in explanations {
-        explanation::log::attach(&mut explanation, &recording.service.log);
-        let Some(name) = explanation
-            .record
-            .take()
-            .filter(|name| names.insert(name.clone()))
-        else {
-            continue;
+        let mut records = Self {
+            groups: Vec::new(),
+            is_complete: explanations.len() <= limit,
         };
-        match groups
+        let mut names = HashSet::new();
+        for mut explanation in explanations {
+            explanation::log::attach(&mut explanation, &recording.service.log);
+            if let Some(name) = explanation
+                .record
+                .take()
+                .filter(|name| names.insert(name.clone()))
+            {
+                records.add(name, explanation);
+            }
+        }
+        records
+    }
+
+    fn add(&mut self, name: String, explanation: Explanation) {
+        match self
+            .groups
             .iter_mut()
             .find(|group| group.explanation == explanation)
         {
             Some(group) => group.names.push(name),
-            None => groups.push(RecordGroup {
+            None => self.groups.push(RecordGroup {
                 names: vec![name],
                 explanation,
             }),
         }
     }
-    (groups, is_complete)
+}
+
+/// The number of requests, inputs and log lines that one explanation may have to read.
+fn event_count(report: &ApplicationReport) -> usize {
+    let Recording {
+        traffic, service, ..
+    } = &report.recording;
+    let inputs: u64 = report.rules.iter().map(|rule| rule.records).sum();
+    let requests = traffic.batches.len()
+        + traffic.fetches.len()
+        + traffic.commits.len()
+        + service.requests.len();
+    requests + inputs as usize + service.log.len()
 }

@@ -331,7 +331,7 @@ pub(super) fn last_logged_error(log: &[LogLine], round: &RoundResult) -> Option<
     };
     let lines: Vec<_> = log
         .iter()
-        .filter(|line| (from..=round.began + round.took).contains(&line.at))
+        .filter(|line| (from..=round.began.saturating_add(round.took)).contains(&line.at))
         .map(|line| line.text.as_str())
         .collect();
     let exit = ServiceFault::Exit.to_string();

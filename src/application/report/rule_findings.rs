@@ -14,7 +14,7 @@ use crate::finding::{Finding, FindingKind};
 
 /// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
 /// input or a duplicate output.
-pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &RuleProblem<'a>) -> Finding {
+pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &'a RuleProblem<'a>) -> Finding {
     let output = matching.rule.output_text();
     let about = |kind, count, what: &str| about_inputs(matching, kind, count, what);
     let finding = match problem {
@@ -59,7 +59,7 @@ pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &RuleProblem<'a>
         }
         RuleProblem::Undecided(doubt) => undecided(matching, *doubt),
     };
-    finding.with_explanation(explanation::of_rule_problem(matching, problem, 0))
+    finding.with_explanation(explanation::of_rule_problem(matching, problem).next())
 }
 
 /// A record that seems lost may be in a topic of dead letters that the rule does not name.

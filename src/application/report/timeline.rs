@@ -1,5 +1,6 @@
 //! The data of the timeline in the HTML report. `timeline.js` draws it.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -99,7 +100,7 @@ impl Timeline {
                 .enumerate()
                 .filter(|(_, client)| client.is_active())
                 .collect();
-            clients.sort_by_key(|(_, client)| std::cmp::Reverse(client.produced + client.consumed));
+            clients.sort_by_key(|(_, client)| Reverse(client.produced + client.consumed));
             for (index, summary) in clients.into_iter().take(MAX_CLIENTS) {
                 rows.extend(client_rows(&summary.client_id, traffic, |client| {
                     client == index
@@ -117,7 +118,7 @@ impl Span {
     fn new(from: Duration, length: Duration, text: String) -> Self {
         Self {
             from: millis(from),
-            to: millis(from + length),
+            to: millis(from.saturating_add(length)),
             text,
         }
     }
@@ -228,7 +229,7 @@ fn lag_changes(recording: &Recording) -> impl Iterator<Item = (Duration, i64)> {
             .iter()
             .filter(|commit| commit.partition == *partition)
         {
-            let offset = commit.offset.min(end);
+            let offset = commit.offset.min(end).max(0);
             changes.push((commit.at, committed - offset));
             committed = offset;
         }

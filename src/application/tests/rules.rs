@@ -267,7 +267,7 @@ fn the_advice_for_a_lost_record_distinguishes_offset_commits_before_and_after_a_
         .with(|run| run.traffic.fetches[1].connection = 1)
         .committed(2);
     assert!(advice(behind().committed(2).fault(APP_KILL)).contains("only then commit"));
-    assert!(advice(restarted).contains("began behind the record"));
+    assert!(advice(restarted).contains("began past the record"));
 }
 
 #[test]

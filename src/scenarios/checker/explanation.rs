@@ -1,5 +1,7 @@
 //! Reduces the events around a violation to the history of its one record or request, and names the cause if they show it.
 
+use std::mem::discriminant;
+
 use chronik_model::NodeId;
 use chronik_report::{Explanation, Mark, Participant, Role, Step};
 
@@ -79,9 +81,9 @@ fn deciding_events(events: &[RelatedEvent], moment: Option<Micros>) -> Vec<&Rela
     let mut nearest: Vec<_> = events.iter().collect();
     nearest.sort_by_key(|event| event.at.0.abs_diff(center.0));
     for event in nearest {
-        let mut alike = kept.iter().filter(|other| {
-            std::mem::discriminant(&other.kind) == std::mem::discriminant(&event.kind)
-        });
+        let mut alike = kept
+            .iter()
+            .filter(|other| discriminant(&other.kind) == discriminant(&event.kind));
         let is_repetition = moment.is_none()
             && matches!(event.kind, EventKind::Read { .. })
             && alike.clone().any(|other| other.kind == event.kind);
@@ -89,7 +91,16 @@ fn deciding_events(events: &[RelatedEvent], moment: Option<Micros>) -> Vec<&Rela
             kept.push(event);
         }
     }
+    // The cause of a loss names the last leader and its replica.
+    let last_leader = events.iter().rfind(|event| event.kind == EventKind::Leader);
+    let its_replica = last_leader.and_then(|leader| {
+        events.iter().rfind(|event| {
+            matches!(event.kind, EventKind::Replica { .. }) && event.node == leader.node
+        })
+    });
+    kept.extend(last_leader.into_iter().chain(its_replica));
     kept.sort();
+    kept.dedup();
     kept
 }
 
@@ -187,7 +198,7 @@ fn cause_of_duplicate(attempts: &[&ProduceAttempt], events: &[RelatedEvent]) -> 
     });
     (has_earlier_copy && first.identity.is_some() && first.identity == retry.identity).then(|| {
         format!(
-            "The first attempt was stored. The producer repeated it with the same sequence number, and {} stored that retry as a new batch.",
+            "An earlier attempt was stored. The producer repeated it with the same sequence number, and {} stored that retry as a new batch.",
             retry.broker
         )
     })

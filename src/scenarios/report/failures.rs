@@ -18,7 +18,7 @@ pub(super) struct ShownDefects(BTreeSet<String>);
 pub(super) struct Failures {
     /// The most important first.
     pub described: Vec<String>,
-    /// That of the first one, if it has any steps.
+    /// The explanation of the first failure, if it has any steps.
     pub explanation: Option<Explanation>,
     /// The wait that has ended a failed run, if it is no violation itself.
     pub unjudged_ending: Option<String>,

@@ -6,9 +6,9 @@ use regex::Regex;
 
 const MAX_PATH_CHARS: usize = 60;
 
-/// A comment, or a string in quotes or in dollar signs.
+/// A comment or a string. If a string has a backslash or begins with a dollar sign, its end is uncertain, so the rest goes too.
 static NOT_CODE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(?s)/\*.*?\*/|--[^\n]*|'(?:[^'\\]|\\.)*'|\$[a-zA-Z_]*\$.*")
+    Regex::new(r"(?s)/\*.*?\*/|--[^\n]*|'[^'\\]*'|'.*|\$(?:[a-zA-Z_]\w*)?\$.*")
         .expect("the pattern is valid")
 });
 /// The keywords that begin a statement, and the table of a write.
@@ -76,6 +76,7 @@ mod tests {
                 "insert into t values ($1, $2); commit",
                 "INSERT INTO t, COMMIT",
             ),
+            (r"select 'C:\', 'x; update secret'", "SELECT"),
             ("secret", ""),
         ] {
             assert_eq!(statement_kinds(sql).join(", "), expected, "{sql}");

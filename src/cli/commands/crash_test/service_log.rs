@@ -10,19 +10,26 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronik_application::LogLine;
+use chronik_model::without_passwords;
 
 use crate::cli::commands::verdict::{PAGE, set_aside};
 
 const NAME: &str = "service.log";
 /// A report has this much of the end of the service's output. The test may wait a minute for a missing record, and the
 /// lines about that record should still be there.
-const OUTPUT_BYTES: u64 = 2 << 20;
-/// The service writes to the file itself, so that the test never blocks it. Each line gets the time of the first look that
+const MAX_OUTPUT_BYTES: u64 = 2 << 20;
+/// The service writes to the file itself, so that the test never blocks it. Each line gets the time of the first poll that
 /// has found it.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Each length that the file was seen to have, with the time of that look. Only the part for [`OUTPUT_BYTES`] is kept.
-type Lengths = Mutex<VecDeque<(u64, SystemTime)>>;
+/// Only the polls for the last [`MAX_OUTPUT_BYTES`] are kept.
+type Lengths = Mutex<VecDeque<PolledLength>>;
+
+/// A length of the file, with the time at which a poll has first found it.
+struct PolledLength {
+    bytes: u64,
+    at: SystemTime,
+}
 
 pub(super) struct ServiceLog {
     pub path: PathBuf,
@@ -69,7 +76,7 @@ impl ServiceLog {
         })
     }
 
-    /// The last lines, without colors.
+    /// The last lines, without colors and passwords.
     pub(super) fn tail(&self) -> io::Result<Vec<String>> {
         Ok(self
             .timed_tail(0)?
@@ -81,34 +88,38 @@ impl ServiceLog {
     /// The last lines, with times that count from `started_ms` after the Unix epoch.
     pub(super) fn timed_tail(&self, started_ms: i64) -> io::Result<Vec<LogLine>> {
         let length = self.file.metadata()?.len();
-        let mut end = length.saturating_sub(OUTPUT_BYTES);
+        let mut end = length.saturating_sub(MAX_OUTPUT_BYTES);
         let mut bytes = vec![0; (length - end) as usize];
         self.file.read_exact_at(&mut bytes, end)?;
         let started = UNIX_EPOCH + Duration::from_millis(started_ms.unsigned_abs());
         let lengths = self.lengths.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = bytes.split_inclusive(|byte| *byte == b'\n').map(|line| {
             end += line.len() as u64;
-            let look = lengths.get(lengths.partition_point(|(length, _)| *length < end));
-            let seen = look.map_or_else(SystemTime::now, |(_, time)| *time);
+            let poll = lengths.get(lengths.partition_point(|polled| polled.bytes < end));
+            let seen = poll.map_or_else(SystemTime::now, |polled| polled.at);
+            let text = String::from_utf8_lossy(line);
             LogLine {
                 at: seen.duration_since(started).unwrap_or_default(),
-                text: console::strip_ansi_codes(String::from_utf8_lossy(line).trim_end())
-                    .into_owned(),
+                text: without_passwords(&console::strip_ansi_codes(text.trim_end())),
             }
         });
-        Ok(lines.collect())
+        // A line that is cut off may begin within a password.
+        Ok(lines.skip(usize::from(length > MAX_OUTPUT_BYTES)).collect())
     }
 }
 
 fn watch_length(file: &File, lengths: &Lengths, stopped: &mpsc::Receiver<()>) {
-    while stopped.recv_timeout(LOOK_EVERY) == Err(RecvTimeoutError::Timeout)
+    while stopped.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout)
         && let Ok(metadata) = file.metadata()
     {
         let length = metadata.len();
         let mut lengths = lengths.lock().unwrap_or_else(PoisonError::into_inner);
-        if lengths.back().is_none_or(|(last, _)| *last < length) {
-            lengths.push_back((length, SystemTime::now()));
-            let outdated = lengths.partition_point(|(old, _)| old + OUTPUT_BYTES < length);
+        if lengths.back().is_none_or(|last| last.bytes < length) {
+            lengths.push_back(PolledLength {
+                bytes: length,
+                at: SystemTime::now(),
+            });
+            let outdated = lengths.partition_point(|old| old.bytes + MAX_OUTPUT_BYTES < length);
             lengths.drain(..outdated);
         }
     }

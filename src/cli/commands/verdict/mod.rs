@@ -14,7 +14,7 @@ use chronik_application::report::{
 use chronik_application::{Recording, VerdictOptions, verdict};
 use chronik_model::rule::Rule;
 use chronik_model::{defaults, parse_duration};
-use chronik_report::Conclusion;
+use chronik_report::{Conclusion, Explanation};
 use chronik_supervisor::escape;
 use serde_json::{Value, json};
 
@@ -321,7 +321,7 @@ fn data(report: &ApplicationReport, page: Option<&str>, text: &str) -> Value {
 /// Names and keys come from clients, so their control characters are escaped.
 fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String {
     let mut lines = vec![style.magenta("YOUR APPLICATION")];
-    let mut shown_causes = Vec::new();
+    let mut shown = Vec::new();
     for section in report.sections() {
         lines.push(format!("  {}", style.bold(&escape(&section.title))));
         for (label, text) in &section.facts {
@@ -332,7 +332,7 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
             );
         }
         for finding in section.findings {
-            lines.extend(finding_lines(finding, &mut shown_causes, style));
+            lines.extend(finding_lines(finding, &mut shown, style));
         }
         // A command is never wrapped, so that it can be copied.
         lines.extend(
@@ -362,10 +362,10 @@ fn text(report: &ApplicationReport, page: Option<&str>, style: Style) -> String 
     lines.join("\n")
 }
 
-/// A finding that decides the verdict has its explanation, unless an earlier finding has shown the same cause.
+/// A finding that decides the verdict has its explanation, unless an earlier finding has shown the same cause and fix.
 fn finding_lines<'a>(
     finding: &'a Finding,
-    shown_causes: &mut Vec<&'a Option<String>>,
+    shown: &mut Vec<&'a Explanation>,
     style: Style,
 ) -> Vec<String> {
     let paint = |label: &str| match finding.severity {
@@ -381,8 +381,12 @@ fn finding_lines<'a>(
         .explanation
         .as_ref()
         .filter(|_| finding.severity <= Severity::Unknown);
-    if let Some(explanation) = explanation.filter(|new| !shown_causes.contains(&&new.cause)) {
-        shown_causes.push(&explanation.cause);
+    if let Some(explanation) = explanation.filter(|new| {
+        !shown
+            .iter()
+            .any(|old| old.cause == new.cause && old.fix == new.fix)
+    }) {
+        shown.push(explanation);
         lines.extend(explanation_lines(explanation, INDENT, style));
     }
     lines.extend(

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_report::{Axis, LEFT, RIGHT, round_step, svg_number};
 use maud::{Markup, html};
 
+use super::axis::{Axis, LEFT, RIGHT, round_step, svg_number};
 use super::timeline::{ACKS, LATENCY, Layout, MISSED};
 use crate::history::{Micros, millis};
 use crate::report::timeline_data::{BIN, LatencyWindow, TimelineData};

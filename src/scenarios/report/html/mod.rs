@@ -1,16 +1,18 @@
 //! The HTML report of scenarios. It works without JavaScript, which only shows the exact values at the pointer.
 
+mod axis;
 mod charts;
 mod reasons;
 mod story;
 mod timeline;
 
-use chronik_report::{Conclusion, Page, badge, svg_number};
+use chronik_report::{Conclusion, Page, badge};
 use maud::{Markup, PreEscaped, html};
 use reasons::{first_reasons, reasons};
 use story::story;
 use timeline::timelines;
 
+use self::axis::svg_number;
 use super::model::{Report, RunReport, ScenarioReport};
 use super::text::{count_with_noun, format_value, seconds, title};
 use crate::checker::{Counts, EventKind, InvariantReport, InvariantResult, Violation};

@@ -1,9 +1,9 @@
 //! The timeline of a run: acks, records without an ack, nodes, leaders and latencies above one time
 //! axis. Faults, elections and leader changes are marked across all of them.
 
-use chronik_report::{Axis, LEFT, LETTER, RIGHT, shorten_to_fit, svg_number};
 use maud::{Markup, html};
 
+use super::axis::{Axis, LEFT, LETTER, RIGHT, shorten_to_fit, svg_number};
 use super::charts;
 use crate::metrics::Interval;
 use crate::report::text::count_with_noun;

@@ -42,6 +42,8 @@ struct Connection {
     rejection_hold: Option<oneshot::Receiver<()>>,
     /// The present message in the log of requests.
     logged: Option<RequestId>,
+    /// Whether the relay can name the present message. A statement and an HTTP request always get a response.
+    has_summary: bool,
     /// Whether the test has made the present message fail.
     is_rejected: bool,
 }
@@ -78,7 +80,7 @@ impl DependencyRelay {
             ended = exchange => ended.map(drop),
         };
         // The message that closes a session gets no response.
-        let result = if ended.is_ok() {
+        let result = if ended.is_ok() && !lock(&connection).has_summary {
             RequestResult::Answered
         } else {
             RequestResult::NoResponse
@@ -175,6 +177,7 @@ impl DependencyRelay {
         // The service has not waited for a response to its previous message, or expects none.
         self.log_result(connection, RequestResult::Answered);
         let summary = connection.conversation.summary(message);
+        connection.has_summary = !summary.is_empty();
         connection.logged = Some(lock(&self.state).log.begin(connected, summary));
         connection.is_rejected = false;
     }
@@ -187,7 +190,14 @@ impl DependencyRelay {
             Some(_) if connection.conversation.protocol() == Some(Protocol::Other) => {
                 RequestResult::Error(String::new())
             }
-            Some(text) => RequestResult::Error(text),
+            // PostgreSQL quotes values after a colon or in double quotes.
+            Some(text) => RequestResult::Error(
+                text.split([':', '"'])
+                    .next()
+                    .unwrap_or_default()
+                    .trim()
+                    .into(),
+            ),
         };
         self.log_result(connection, result);
     }

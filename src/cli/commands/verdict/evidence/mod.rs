@@ -5,10 +5,11 @@
 mod text;
 
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use chronik_application::VerdictOptions;
 use chronik_application::report::ApplicationReport;
+use chronik_client::producer::now_ms;
 use chronik_report::text_page;
 use chronik_supervisor::{ClusterStatus, older_log};
 use serde::Serialize;
@@ -25,9 +26,9 @@ const LOG: &str = "nodes.log";
 /// For all requests together. One paused node delays a verdict by 6 s.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The test has already waited for its application. This is enough to see that the topics are quiet.
-const SETTLE: Duration = Duration::from_secs(2);
+const MAX_SETTLE: Duration = Duration::from_secs(2);
 /// How much of the end of each log file is read.
-const LOG_BYTES: u64 = 4 << 20;
+const MAX_LOG_BYTES: u64 = 4 << 20;
 
 #[derive(Serialize)]
 struct Output<'a> {
@@ -45,13 +46,15 @@ pub(super) async fn collect(
     directory: &Path,
     since_ms: i64,
 ) -> CommandResult {
-    let deadline = Instant::now() + TIMEOUT;
-    options.settle = options.settle.min(SETTLE);
+    options.settle = options.settle.min(MAX_SETTLE);
     let handle = cluster.connect().await?;
     let status = handle.quick_status().await?;
+    let test_ms = since_ms..now_ms();
+    let log = read_logs(&status);
+    let deadline = Instant::now() + TIMEOUT;
     let evidence = Evidence {
-        test_ms: since_ms..now_ms(),
-        log: read_logs(&status),
+        test_ms,
+        log,
         traffic: within(deadline, handle.traffic()).await,
         status,
     };
@@ -73,16 +76,11 @@ async fn within<T>(
         .map_err(|error| error.into().message)
 }
 
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default().as_millis() as i64
-}
-
 fn read_logs(status: &ClusterStatus) -> Vec<Line> {
     let mut files = Vec::new();
     for node in &status.nodes {
         let paths = [older_log(Path::new(&node.log)), node.log.clone().into()];
-        files.extend(paths.map(|path| LogFile::tail(node.id, path, LOG_BYTES)));
+        files.extend(paths.map(|path| LogFile::tail(node.id, path, MAX_LOG_BYTES)));
     }
     read_new_lines(&mut files)
 }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_application::report::ApplicationReport;
+use chronik_application::report::format::format_seconds;
 use chronik_supervisor::traffic::{FaultPeriod, Traffic};
 use chronik_supervisor::{ClusterStatus, NodeState, escape, is_error};
 use time::OffsetDateTime;
@@ -27,8 +28,8 @@ pub(super) struct Evidence {
 impl Evidence {
     /// The error of `report` says why there is no verdict.
     pub(super) fn summary(&self, report: &Result<ApplicationReport, String>) -> String {
-        let start = seconds(self.clock(self.test_ms.start));
-        let end = seconds(self.clock(self.test_ms.end));
+        let start = format_seconds(self.clock(self.test_ms.start));
+        let end = format_seconds(self.clock(self.test_ms.end));
         let rows = [
             row("cluster", &[self.cluster()]),
             row("test", &[format!("ran from {start} to {end}")]),
@@ -95,7 +96,7 @@ impl Evidence {
         lines
     }
 
-    /// The latest warnings. Errors displace them.
+    /// At most [`MAX_LINES`] warnings and errors. Errors have priority, and then later lines.
     fn warnings(&self) -> Vec<String> {
         let mut chosen: Vec<_> = self
             .log_of_test()
@@ -115,7 +116,11 @@ impl Evidence {
         let message = line.text.trim_start_matches(line.time()).trim_start();
         let message = console::truncate_str(message, MAX_CHARACTERS, "...");
         match unix_ms(line) {
-            Some(ms) => format!("{}  {} {message}", seconds(self.clock(ms)), line.node),
+            Some(ms) => format!(
+                "{}  {} {message}",
+                format_seconds(self.clock(ms)),
+                line.node
+            ),
             None => format!("{} {message}", line.node),
         }
     }
@@ -147,13 +152,17 @@ fn has_events_before(traffic: &Traffic, start: Duration) -> bool {
 }
 
 fn describe_fault(period: &FaultPeriod, test_start: Duration) -> String {
-    let mut parts = vec![format!("{}  {}", seconds(period.began), period.fault)];
+    let mut parts = vec![format!(
+        "{}  {}",
+        format_seconds(period.began),
+        period.fault
+    )];
     if period.began < test_start {
         parts.push("from before this test".to_owned());
     }
     match period.ended {
         _ if period.fault.is_instant() => {}
-        Some(end) => parts.push(format!("until {}", seconds(end))),
+        Some(end) => parts.push(format!("until {}", format_seconds(end))),
         None => parts.push("still active".to_owned()),
     }
     parts.join(", ")
@@ -166,10 +175,6 @@ fn row(label: &str, lines: &[String]) -> String {
     }
     let lines: Vec<_> = lines.iter().map(|line| escape(line)).collect();
     format!("{label:<10}{}", lines.join("\n          "))
-}
-
-fn seconds(time: Duration) -> String {
-    format!("{:.2} s", time.as_secs_f64())
 }
 
 fn unix_ms(line: &Line) -> Option<i64> {

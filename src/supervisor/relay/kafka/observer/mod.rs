@@ -130,7 +130,18 @@ impl ConnectionObserver {
             }
             _ => {}
         }
-        self.with_client(|client| match &body {
+        self.update_client(&body, sent);
+        ObservedRequest {
+            observer: self,
+            body: Some(body),
+            idle_since: Duration::from_micros(self.last_frame_us.load(Ordering::Relaxed)),
+            sent,
+        }
+    }
+
+    /// Notes what a request reveals about its client.
+    fn update_client(&self, body: &RequestKind, sent: Duration) {
+        self.with_client(|client| match body {
             RequestKind::ApiVersions(it) if !it.client_software_name.is_empty() => {
                 client.software = Some(format!(
                     "{} {}",
@@ -154,12 +165,6 @@ impl ConnectionObserver {
             }
             _ => {}
         });
-        ObservedRequest {
-            observer: self,
-            body: Some(body),
-            idle_since: Duration::from_micros(self.last_frame_us.load(Ordering::Relaxed)),
-            sent,
-        }
     }
 
     fn note_positions(&self, fetch: &FetchRequest) {

@@ -3,20 +3,20 @@
 use chronik_model::Micros;
 
 /// Estimated width of a letter.
-pub const LETTER: f64 = 6.6;
+pub(super) const LETTER: f64 = 6.6;
 /// The chart's inner left and right edge, in units of its `viewBox`.
-pub const LEFT: f64 = 92.0;
-pub const RIGHT: f64 = 988.0;
+pub(super) const LEFT: f64 = 92.0;
+pub(super) const RIGHT: f64 = 988.0;
 
 #[derive(Debug, Clone, Copy)]
-pub struct Axis {
+pub(super) struct Axis {
     pub from: Micros,
     pub to: Micros,
 }
 
 impl Axis {
     /// The x position of a time; times outside the axis are drawn at its edge.
-    pub fn x(self, at: Micros) -> f64 {
+    pub(super) fn x(self, at: Micros) -> f64 {
         let from = self.from.0 as f64;
         let to = self.to.0 as f64;
         let share = (at.0 as f64 - from) / (to - from).max(1.0);
@@ -24,7 +24,7 @@ impl Axis {
     }
 
     /// The x position and label of about eight tick marks at round times.
-    pub fn ticks(self) -> Vec<(f64, String)> {
+    pub(super) fn ticks(self) -> Vec<(f64, String)> {
         let from = self.from.0 as f64;
         let to = self.to.0 as f64;
         let step = round_step((to - from) / 8.0);
@@ -48,7 +48,7 @@ fn seconds(micros: f64, step: f64) -> String {
 }
 
 /// The smallest number that is 1, 2 or 5 times a power of ten and not below `minimum`.
-pub fn round_step(minimum: f64) -> f64 {
+pub(super) fn round_step(minimum: f64) -> f64 {
     let power = 10_f64.powf(minimum.max(1e-9).log10().floor());
     let factors = [1.0, 2.0, 5.0, 10.0];
     factors
@@ -59,14 +59,14 @@ pub fn round_step(minimum: f64) -> f64 {
 }
 
 /// Formats a number for an SVG attribute. One decimal is precise enough for pixels.
-pub fn svg_number(value: f64) -> String {
+pub(super) fn svg_number(value: f64) -> String {
     let text = format!("{value:.1}");
     text.strip_suffix(".0")
         .map_or(text.clone(), ToOwned::to_owned)
 }
 
 /// Shortens a name to fit `width` pixels. Keeps the end of the name, which says more than its beginning.
-pub fn shorten_to_fit(name: &str, width: f64) -> String {
+pub(super) fn shorten_to_fit(name: &str, width: f64) -> String {
     let letters = (width / LETTER) as usize;
     let all = name.chars().count();
     if all <= letters {

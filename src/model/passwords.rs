@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 /// What precedes a password in a command.
-const KEYS: &str = r"(?i:pass|passwd|password|pwd|_auth|token|secret)=|--pass(?:word)? |Bearer |(?:mongosh|sqlcmd)(?: .*?)? -[pP] |mysql(?: .*?)? -p|redis-cli(?: .*?)? -a |curl(?: .*?)? (?:-u|--user) [^\s:]*:";
+const KEYS: &str = r"(?i:pass|passwd|password|pwd|_auth|token|secret|api_?key)=|--pass(?:word)? |Bearer |(?:mongosh|sqlcmd)(?: .*?)? -[pP] |mysql(?: .*?)? -p|redis-cli(?: .*?)? -a |curl(?: .*?)? (?:-u|--user) [^\s:]*:";
 
 /// Each has the text before and after the password as its two groups. A reference to a variable is no password.
 static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
@@ -40,6 +40,7 @@ mod tests {
             "jdbc:postgresql://localhost/shop?password=SECRET&ssl=true",
             "DB_PASS=SECRET mongosh -u app -p SECRET",
             "mysql -pSECRET shop",
+            "http://pay.test/charges?api_key=SECRET",
             "service app:SECRET@tcp(db:3306)/shop",
             "curl -u app:SECRET -H 'Authorization: Bearer SECRET'",
             "mysql -u app -pSECRET shop",

@@ -73,7 +73,7 @@ fn row(step: &Step, columns: &[&Participant]) -> Markup {
     let position = format!("--first:{};--span:{}", from.min(to), from.abs_diff(to));
     html! {
         li.row.marked[step.mark.is_some()].missing[step.at.is_none()].failed[step.has_failed].by-test[step.from.role == Role::Test] {
-            time { @if step.at.is_some() { (step.time()) } }
+            time { (step.time()) }
             div.lanes style=(position) {
                 p {
                     span { (step.text) }

@@ -210,17 +210,18 @@ impl Step {
         }
     }
 
-    /// Such as `2.751 s`; or `never`.
+    /// Such as `2.751 s`; empty for a step that has not happened.
     pub(crate) fn time(&self) -> String {
-        self.at.map_or("never".into(), |at| {
-            format!("{:.3} s", at.duration().as_secs_f64())
-        })
+        self.at
+            .map_or_default(|at| format!("{:.3} s", at.duration().as_secs_f64()))
     }
 
     fn row(&self) -> Row {
         let mut text = self.text.clone();
-        let mark = self.mark.filter(|mark| *mark != Mark::Never);
-        text.extend(mark.map(|mark| format!("{MARK_ARROW}{}", mark.label())));
+        text.extend(
+            self.mark
+                .map(|mark| format!("{MARK_ARROW}{}", mark.label())),
+        );
         Row {
             label: format!("{:>9}", self.time()),
             text,
@@ -250,7 +251,7 @@ impl Mark {
             Self::TooLate => "too late",
             Self::Duplicate => "duplicate",
             Self::Wrong => "wrong",
-            Self::Never => "never",
+            Self::Never => "missing",
         }
     }
 }

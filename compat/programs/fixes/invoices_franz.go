@@ -22,8 +22,8 @@ var (
 
 type pendingOrder struct {
 	order *kgo.Record
-	// Gets the result of the invoice's Produce.
-	result chan error
+	// Closed when the invoice is acked.
+	acked chan struct{}
 }
 
 func main() {
@@ -67,20 +67,18 @@ func atLeastOnce(options []kgo.Opt) {
 	go commitFinished(client, pending)
 	for {
 		for order := range client.PollFetches(ctx).RecordsAll() {
-			if result, err := billWithRetries(client, order); err == nil {
-				pending <- pendingOrder{order, result}
+			if acked, err := billWithRetries(client, order); err == nil {
+				pending <- pendingOrder{order, acked}
 			}
 		}
 	}
 }
 
-func billWithRetries(client *kgo.Client, order *kgo.Record) (chan error, error) {
+func billWithRetries(client *kgo.Client, order *kgo.Record) (chan struct{}, error) {
 	for {
 		err := charge(order.Value)
 		if err == nil {
-			result := make(chan error, 1)
-			client.Produce(ctx, invoice(order), func(_ *kgo.Record, err error) { result <- err })
-			return result, nil
+			return send(client, invoice(order)), nil
 		}
 		log.Print("the payment failed: ", err)
 		if mistake == "skipped-record" {
@@ -90,10 +88,20 @@ func billWithRetries(client *kgo.Client, order *kgo.Record) (chan error, error) 
 	}
 }
 
+// After an error the service exits at once, because later invoices would overtake the failed one.
+func send(client *kgo.Client, invoice *kgo.Record) chan struct{} {
+	acked := make(chan struct{})
+	client.Produce(ctx, invoice, func(_ *kgo.Record, err error) {
+		check(err)
+		close(acked)
+	})
+	return acked
+}
+
 func commitFinished(client *kgo.Client, pending <-chan pendingOrder) {
 	for next := range pending {
 		if mistake != "unawaited-send" {
-			check(<-next.result)
+			<-next.acked
 		}
 		if mistake != "early-commit" {
 			check(client.CommitRecords(ctx, next.order))

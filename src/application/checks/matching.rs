@@ -228,7 +228,10 @@ impl<'a> Matching<'a> {
 impl Occurrence<'_> {
     /// The beginning of the id, for a report.
     pub(crate) fn short_id(&self) -> String {
-        self.id_text.chars().take(ID_SHOWN).collect()
+        match self.id_text.char_indices().nth(ID_SHOWN) {
+            Some((end, _)) => format!("{}…", &self.id_text[..end]),
+            None => self.id_text.to_owned(),
+        }
     }
 }
 

@@ -71,7 +71,8 @@ use crate::{CommandSpec, Recording, VerdictOptions};
 
 /// The beginning of our own lines in the log of a service.
 pub const LOG_MARK: &str = "--- chronik-dev";
-pub(crate) const ROUND_MARK: &str = "start of round";
+pub(crate) const INSTANCE_MARK: &str = "start of instance";
+const ROUND_MARK: &str = "start of round";
 
 /// The partitions of a topic for which the user has chosen no number.
 pub const PARTITIONS: u32 = 3;

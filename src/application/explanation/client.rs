@@ -84,7 +84,7 @@ fn failed_attempt<'a>(recording: &'a Recording, batch: &SentBatch) -> StepList<'
 
 fn abandoned<'a>(recording: &'a Recording, batch: &SentBatch) -> Analysis<'a> {
     let mut steps = failed_attempt(recording, batch);
-    steps.add_missing("the records are sent again", kafka());
+    steps.add_missing("the records are never sent again", kafka());
     let diagnosis = if batch.acks == 0 {
         diagnosis::SENT_WITHOUT_ACKS
     } else {
@@ -201,7 +201,7 @@ fn skipped<'a>(recording: &'a Recording, gap: &Gap<'_>) -> Analysis<'a> {
     let mut steps = StepList::new(recording, commit.at);
     steps.add_commit(commit, ", without having fetched the record");
     steps.mark(Some(Mark::Wrong));
-    steps.add_missing("the record is fetched", kafka());
+    steps.add_missing("the record is never fetched", kafka());
     steps.conclude(diagnosis::UNEXPLAINED_SKIP)
 }
 

@@ -35,7 +35,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::Java,
         ClientChange::RetryRecord,
-        "Call `seek(partition, record.offset())`, and drop that partition's later records of this `poll()`. Without a seek, `poll()` goes on after them.",
+        "After a failure, call `seek(partition, record.offset())`, and drop that partition's later records of this `poll()`. Without a seek, `poll()` goes on after them.",
     ),
     (
         Library::Java,
@@ -115,7 +115,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::Librdkafka,
         ClientChange::RetryRecord,
-        "Call `seek(TopicPartition(message.topic(), message.partition(), message.offset()))`. Without a seek, `poll()` returns the next message.",
+        "After a failure, call `seek(TopicPartition(message.topic(), message.partition(), message.offset()))`. Without a seek, `poll()` returns the next message.",
     ),
     (
         Library::Librdkafka,
@@ -150,12 +150,12 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::KafkaJs,
         ClientChange::AwaitSend,
-        "Use `await producer.send(...)` inside `eachMessage`, and let its error leave the handler.",
+        "Use `await producer.send(...)` inside `eachMessage`, and do not catch its error.",
     ),
     (
         Library::KafkaJs,
         ClientChange::RetryRecord,
-        "Let the error leave `eachMessage`, so that kafkajs delivers the message again. If the handler catches the error, kafkajs commits the message.",
+        "Rethrow the error in `eachMessage`, so that kafkajs delivers the message again. If the handler catches the error, kafkajs commits the message.",
     ),
     (
         Library::KafkaJs,
@@ -220,7 +220,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::FranzGo,
         ClientChange::RetryRecord,
-        "Call your handler again with the same record until it succeeds. `PollFetches` does not return that record again, and a later commit covers it.",
+        "After a failure, call your handler again with the same record until it succeeds. `PollFetches` does not return that record again, and a later commit covers it.",
     ),
     (
         Library::FranzGo,
@@ -260,7 +260,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::KafkaGo,
         ClientChange::RetryRecord,
-        "Call your handler again with the same message until it succeeds. `FetchMessage` does not return that message again, and a later commit covers it.",
+        "After a failure, call your handler again with the same message until it succeeds. `FetchMessage` does not return that message again, and a later commit covers it.",
     ),
     (
         Library::KafkaGo,
@@ -285,7 +285,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::KafkaPython,
         ClientChange::RetryRecord,
-        "Call `seek(partition, record.offset)`, and drop that partition's later records of this `poll()`. Without a seek, `poll()` goes on after them.",
+        "After a failure, call `seek(partition, record.offset)`, and drop that partition's later records of this `poll()`. Without a seek, `poll()` goes on after them.",
     ),
     (
         Library::KafkaPython,
@@ -325,7 +325,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::Aiokafka,
         ClientChange::RetryRecord,
-        "Call `seek(partition, record.offset)`, and drop that partition's later records of this `getmany()`. Without a seek, the consumer goes on after them.",
+        "After a failure, call `seek(partition, record.offset)`, and drop that partition's later records of this `getmany()`. Without a seek, the consumer goes on after them.",
     ),
     (
         Library::Aiokafka,

@@ -79,7 +79,7 @@ pub(super) const COMMITTED_BY_TIMER: Diagnosis = Diagnosis {
     cause: Some(
         "The service commits every few seconds, as auto commit does. One such commit covered the record before its output was stored.",
     ),
-    fix: "Switch auto commit off, and commit a record only after its write has succeeded.",
+    fix: "If auto commit is on, switch it off. Commit a record only after its write has succeeded.",
     ..COMMITTED_FIRST
 };
 
@@ -101,14 +101,14 @@ pub(super) const COMMITTED_AFTER_FAILED_SEND: Diagnosis = Diagnosis::new(
     "A send to Kafka failed, and the service committed the record's offset anyway. Kafka does not deliver a committed record again.",
     "Check the result of each send. If it has failed, repeat it or exit, and do not commit that record or a later one.",
 )
-.with_changes(&[AwaitSend, CommitAfterWrite])
+.with_changes(&[AwaitSend])
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const COMMITTED_AFTER_FAILED_WRITE: Diagnosis = Diagnosis::new(
     "A request to the dependency failed, and the service committed the record's offset anyway. Kafka does not deliver a committed record again.",
     "If a write fails, repeat it until it succeeds, or exit. Do not commit that record or a later one.",
 )
-.with_changes(&[RetryRecord, CommitAfterWrite])
+.with_changes(&[RetryRecord])
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const COMMITTED_DURING_OUTAGE: Diagnosis = Diagnosis {
@@ -117,6 +117,23 @@ pub(super) const COMMITTED_DURING_OUTAGE: Diagnosis = Diagnosis {
     ),
     ..COMMITTED_AFTER_FAILED_SEND
 };
+
+pub(super) const GAVE_UP_ON_WRITE: Diagnosis = Diagnosis {
+    cause: Some(
+        "The service tried the record several times, and a request to the dependency failed each time. It then gave up, and committed the record's offset.",
+    ),
+    fix: "Keep trying for as long as the error may be transient. Before you give up on a record, write it to a dead-letter topic.",
+    ..COMMITTED_AFTER_FAILED_WRITE
+};
+
+pub(super) const WENT_ON_AFTER_FAILURE: Diagnosis = Diagnosis::new(
+    "Writes failed while the service had the record. The service went on with later records, and has not written this one.",
+    "Check the result of each write. If it has failed, repeat it until it succeeds, and only then take the next record.",
+);
+
+pub(super) const WRITTEN_ELSEWHERE: Diagnosis = Diagnosis::unknown(
+    "Before its commit, the service wrote to a topic that the rule does not name. If that topic has its dead letters, add it to the rule.",
+);
 
 pub(super) const COMMITTED_WHILE_CUT_OFF: Diagnosis = Diagnosis {
     cause: Some(
@@ -133,7 +150,7 @@ pub(super) const COMMITTED_AFTER_ABORT: Diagnosis = Diagnosis::new(
 
 pub(super) const SKIPPED_ON_REDELIVERY: Diagnosis = Diagnosis::new(
     "The first attempt did not finish. Kafka delivered the record again, but this time the service committed it without writing its output.",
-    "If the service skips records that it has marked as seen, write the mark and the output in one transaction, or write the mark last.",
+    "If the service skips records that it has marked as seen, write the mark and the output in one transaction, or write the mark last. If it drops this record on purpose, change the rule or the sample.",
 );
 
 pub(super) const SKIPPED_WITH_BAD_RECORD: Diagnosis = Diagnosis::new(
@@ -146,7 +163,7 @@ pub(super) const SENT_WITHOUT_ACKS: Diagnosis = Diagnosis::new(
     "Let the producer wait for all replicas, and check the result of each send before you commit.",
 )
 .with_early_commit()
-.with_changes(&[AllAcks, AwaitSend])
+.with_changes(&[AllAcks])
 .restated_by(&[WeakAcks, EarlyCommit, Unacked]);
 
 pub(super) const STARTED_AT_END: Diagnosis = Diagnosis::new(
@@ -154,6 +171,19 @@ pub(super) const STARTED_AT_END: Diagnosis = Diagnosis::new(
     "Let a consumer without a committed offset begin at the earliest record.",
 )
 .with_changes(&[StartAtEarliest])
+.restated_by(SKIP_WARNINGS);
+
+pub(super) const STARTED_WITHOUT_GROUP: Diagnosis = Diagnosis::new(
+    "The consumer has no group, so Kafka keeps no offset for it. It began past the record.",
+    "Give the consumer a group id, let it begin at the earliest record, and commit each record after its write.",
+)
+.with_changes(&[StartAtEarliest, CommitAfterWrite])
+.restated_by(SKIP_WARNINGS);
+
+pub(super) const CHANGED_GROUP: Diagnosis = Diagnosis::new(
+    "The service has changed its consumer group, so it did not resume at the offset that it had committed.",
+    "Use the same group id at each start.",
+)
 .restated_by(SKIP_WARNINGS);
 
 pub(super) const IGNORED_COMMITTED_OFFSET: Diagnosis = Diagnosis::new(
@@ -178,7 +208,6 @@ pub(super) const NOT_SENT_AGAIN: Diagnosis = Diagnosis::new(
     "A fault interrupted the writes to Kafka, and the service has not sent this record afterwards.",
     "Keep each record in a store, such as an outbox table, and mark it as sent only after Kafka has acknowledged it. Repeat a send that has failed.",
 )
-.with_changes(&[AwaitSend])
 .restated_by(LOSS_WARNINGS);
 
 pub(super) const REUSED_SEQUENCE: Diagnosis = Diagnosis::new(
@@ -296,7 +325,7 @@ pub(super) const UNEXPLAINED_ORDER: Diagnosis = Diagnosis::unknown(
 );
 
 pub(super) const COUNTED_AGAIN: Diagnosis = Diagnosis::new(
-    "A record was processed again after a fault, and the amount has changed by more than the inputs ask for.",
+    "A record was processed again after a fault, and the amount has changed by more than the rule expects.",
     "Store the id of each record under a unique key. Change the amount only in the transaction that first stores that id.",
 );
 
@@ -354,8 +383,7 @@ pub(super) const UNEXPLAINED_STALL: Diagnosis = Diagnosis::unknown(
 pub(super) const SEND_ABANDONED: Diagnosis = Diagnosis::new(
     "A send failed, and the client has not sent these records again.",
     "Check the result of each send, repeat one that has failed, and flush before the exit.",
-)
-.with_changes(&[AwaitSend]);
+);
 
 pub(super) const ACKED_BY_LEADER_ONLY: Diagnosis = Diagnosis::new(
     "The producer uses acks=1, so the leader acknowledged the batch before another replica had it.",

@@ -1,16 +1,27 @@
 //! Chooses the lines of the service's log that stand beside each step.
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use chronik_model::Micros;
 use chronik_report::Explanation;
+use regex::Regex;
 
+use crate::crash_test::INSTANCE_MARK;
 use crate::{LOG_MARK, LogLine, last_error};
 
 const MAX_LINES_PER_STEP: usize = 2;
 const MAX_LINE_CHARS: usize = 300;
 /// A line this long after a step is no longer about that step.
 const MAX_DELAY: Duration = Duration::from_secs(20);
+
+/// The date and the time at the start of a line. For Spring Boot, also the process, the thread and the logger after the level.
+static PREFIX: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(
+        r"^\[?\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+\S*\s+(?:(?<level>[A-Z]+ )\s*\d+ --- .*? : )?",
+    )
+    .expect("the pattern is valid")
+});
 
 /// Gives each step some of the lines up to the next step: those with the record's id, then an error, and then the first.
 pub(crate) fn attach(explanation: &mut Explanation, log: &[LogLine]) {
@@ -31,11 +42,16 @@ pub(crate) fn attach(explanation: &mut Explanation, log: &[LogLine]) {
             .min(from.saturating_add(MAX_DELAY));
         let lines = log[log.partition_point(|line| line.at < from)..]
             .iter()
-            .take_while(|line| line.at < until)
+            .take_while(|line| line.at < until && !is_start_of_instance(&line.text))
             .map(|line| line.text.as_str())
             .filter(|text| !text.starts_with(LOG_MARK) && !text.trim().is_empty());
         step.log = choose(&lines.collect::<Vec<_>>(), id);
     }
+}
+
+/// The lines of a start say nothing about the kill or the exit before it.
+fn is_start_of_instance(line: &str) -> bool {
+    line.starts_with(LOG_MARK) && line.contains(INSTANCE_MARK)
 }
 
 fn choose(lines: &[&str], id: Option<&str>) -> Vec<String> {
@@ -50,6 +66,12 @@ fn choose(lines: &[&str], id: Option<&str>) -> Vec<String> {
     indexes.sort_unstable();
     indexes
         .into_iter()
-        .map(|index| lines[index].chars().take(MAX_LINE_CHARS).collect())
+        .map(|index| {
+            PREFIX
+                .replace(lines[index], "$level")
+                .chars()
+                .take(MAX_LINE_CHARS)
+                .collect()
+        })
         .collect()
 }

@@ -12,7 +12,7 @@ use super::diagnosis::{self, Diagnosis};
 use super::faults::{active_faults, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
-use super::writes::ends_the_service;
+use super::writes::{WriteKind, ends_the_service, failed_writes};
 use crate::checks::FirstBatchBySequence;
 use crate::checks::matching::{Matching, Occurrence};
 
@@ -130,6 +130,9 @@ fn skipped_at_start<'a>(
             format!("; its group has committed {}", resumption.committed),
             of_resumption(resumption),
         ),
+        None if is_first_of_connection && traffic.groups().is_empty() => {
+            ("; it has no group".into(), diagnosis::STARTED_WITHOUT_GROUP)
+        }
         None if is_first_of_connection => (
             "; its group has no offset".into(),
             diagnosis::STARTED_AT_END,
@@ -197,7 +200,17 @@ fn without_fetch_or_commit<'a>(
     steps.add_fetches(fetches);
     steps.add_faults_and_failures(&(since..=traffic.now));
     let Some(commit) = commit else {
-        return steps.conclude(diagnosis::UNEXPLAINED_LOSS);
+        let writes = failed_writes(steps.participants, &(since..=traffic.now));
+        let has_failed = writes.iter().any(|write| {
+            write.noticed.is_some()
+                && !write.is_stored
+                && write.kind != WriteKind::RefusedByDependency
+        });
+        return steps.conclude(if has_failed && !fetches.is_empty() {
+            diagnosis::WENT_ON_AFTER_FAILURE
+        } else {
+            diagnosis::UNEXPLAINED_LOSS
+        });
     };
     steps.add_commit(commit, ", without having fetched the record");
     steps.mark(Some(Mark::Wrong));

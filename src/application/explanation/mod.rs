@@ -153,7 +153,10 @@ fn analyze<'a>(
         RuleProblem::WrongAmount(totals) => {
             let input = wrong_output::first_redelivered(matching).filter(|_| !totals.is_too_low());
             Box::new(once(Analysis {
-                record: input.map(|input| input.to_string()),
+                // The id of such an input may be its amount.
+                record: input.and_then(|input| {
+                    Some(format!("{} offset {}", input.partition?, input.offset))
+                }),
                 ..wrong_output::explain_amount(matching, *totals, input)
             }))
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_model::rule::Side;
 use chronik_report::Mark;
-use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind};
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind, SentBatch};
 use chronik_supervisor::{Fault, FaultApi, ServiceFault};
 
 use super::Analysis;
@@ -22,6 +22,10 @@ use crate::late_output::regular_outputs;
 
 /// Commits that are usually this far apart come from a timer. Auto commit has 5 s by default.
 const TIMER_INTERVAL: Duration = Duration::from_secs(3);
+/// A commit that follows its fetch sooner than this may be a call in the code of the service.
+const MIN_TIMER_DELAY: Duration = Duration::from_millis(500);
+/// A record that was fetched this often was retried. A restart alone fetches it twice.
+const MIN_ATTEMPTS: usize = 3;
 /// A send may fail this much later than a newer one to another partition succeeds.
 const OVERLAP: Duration = Duration::from_secs(1);
 
@@ -130,6 +134,13 @@ impl<'a> PassedRecord<'a> {
         } else if diagnosis == diagnosis::COMMITTED_AFTER_ABORT {
             steps.add_errors(&until_commit);
             self.add_aborted_output(steps);
+        } else if let Some(batch) = self.possible_dead_letter() {
+            steps.add_ack(
+                batch,
+                &format!("writes a batch to {}", batch.partition.topic),
+            );
+        } else if diagnosis == diagnosis::COMMITTED_AFTER_FAILED_WRITE {
+            steps.add_refusals(&until_commit);
         }
     }
 
@@ -149,9 +160,13 @@ impl<'a> PassedRecord<'a> {
             _ if let Some(diagnosis) = lost_by_producer(self.matching, &self.last_attempt) => {
                 diagnosis
             }
+            _ if self.possible_dead_letter().is_some() => diagnosis::WRITTEN_ELSEWHERE,
             _ if self.follows_failed_transaction() => diagnosis::COMMITTED_AFTER_ABORT,
             // A dead letter follows a failed write, so the send is the later failure.
             _ if has_ignored(WriteKind::Kafka) => diagnosis::COMMITTED_AFTER_FAILED_SEND,
+            _ if has_ignored(WriteKind::Dependency) && self.fetches.len() >= MIN_ATTEMPTS => {
+                diagnosis::GAVE_UP_ON_WRITE
+            }
             _ if has_ignored(WriteKind::Dependency) => diagnosis::COMMITTED_AFTER_FAILED_WRITE,
             _ if has_cut_off_dependency(traffic, &(self.commit.at..=self.commit.at)) => {
                 diagnosis::COMMITTED_WHILE_CUT_OFF
@@ -221,6 +236,18 @@ impl<'a> PassedRecord<'a> {
             .min_by_key(|interruption| interruption.at)
     }
 
+    /// A batch between the last fetch and the commit, for a topic that the service uses only after a fault.
+    fn possible_dead_letter(&self) -> Option<&SentBatch> {
+        let recording = self.matching.recording;
+        let topic = recording.late_output()?;
+        let until_commit = *self.last_attempt.start()..=self.commit.at;
+        recording.traffic.batches.iter().find(|batch| {
+            *batch.partition.topic == *topic
+                && batch.acked_offset().is_some()
+                && until_commit.contains(&batch.ended)
+        })
+    }
+
     fn follows_failed_transaction(&self) -> bool {
         let traffic = self.matching.times.traffic;
         let until_commit = *self.last_attempt.start()..self.commit.at;
@@ -265,7 +292,8 @@ impl<'a> PassedRecord<'a> {
             .into_iter()
             .chain(commits.map(|commit| commit.at))
             .collect();
-        if median_interval(&times) >= TIMER_INTERVAL {
+        let delay = self.commit.at.saturating_sub(*self.last_attempt.start());
+        if median_interval(&times) >= TIMER_INTERVAL && delay >= MIN_TIMER_DELAY {
             diagnosis::COMMITTED_BY_TIMER
         } else {
             diagnosis::COMMITTED_FIRST

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{FetchedRange, IncidentKind, Partition};
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind, Partition};
 use chronik_supervisor::{Fault, ServiceFault};
 
 use super::Analysis;
@@ -48,6 +48,9 @@ pub(super) fn explain<'a>(
         .commits
         .iter()
         .rfind(|commit| commit.partition == *partition);
+    if let Some(commit) = commit.filter(|commit| commit.offset > offset) {
+        return passed_by_other_group(recording, commit);
+    }
     let last_commit = commit.map_or_default(|commit| commit.at);
     let since = last_commit.max(recording.topics.settled_at.saturating_sub(RECENT));
     let since = fetches.first().map_or(since, |fetch| fetch.at.min(since));
@@ -65,14 +68,41 @@ pub(super) fn explain<'a>(
     steps.add_fetches(&record.fetches);
     steps.add_faults_and_failures(&record.window);
     steps.add_errors(&record.window);
+    steps.add_refusals(&record.window);
     let diagnosis = record.diagnose(&mut steps, commit.map_or(0, |commit| commit.offset));
     let missing = if record.fetches.is_empty() {
-        "the record is fetched"
+        "the record is never fetched"
     } else {
-        "the record is finished and committed"
+        "the record is never finished"
     };
     steps.add_missing(missing, kafka());
     steps.conclude(diagnosis)
+}
+
+/// One group has committed past the record, and another one no longer reads. The service may have changed its group.
+fn passed_by_other_group<'a>(recording: &'a Recording, last: &CommittedOffset) -> Analysis<'a> {
+    let traffic = &recording.traffic;
+    let mut commits = traffic
+        .commits
+        .iter()
+        .filter(|commit| commit.partition == last.partition);
+    let old = commits.clone().rfind(|commit| commit.group != last.group);
+    let new = commits
+        .find(|commit| commit.group == last.group)
+        .unwrap_or(last);
+    let since = old.map_or(new.at, |old| old.at.min(new.at));
+    let mut steps = StepList::new(recording, since);
+    for commit in old.into_iter().chain([new]) {
+        steps.add_commit(commit, &format!(" for the group {:?}", commit.group));
+    }
+    steps.add_faults(&(since..=new.at));
+    steps.add_missing("the record is never finished", kafka());
+    let has_changed = old.is_some_and(|old| old.at < new.at);
+    steps.conclude(if has_changed {
+        diagnosis::CHANGED_GROUP
+    } else {
+        diagnosis::UNEXPLAINED_STALL
+    })
 }
 
 impl WaitingRecord<'_> {

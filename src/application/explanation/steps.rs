@@ -15,7 +15,7 @@ use super::Analysis;
 use super::diagnosis::Diagnosis;
 use super::faults::{active_faults, fault_step, injected_error, request_name};
 use super::participants::{Participants, kafka};
-use super::writes::{FailedWrite, failed_writes, was_held};
+use super::writes::{FailedWrite, WriteKind, failed_writes, was_held};
 use crate::Recording;
 use crate::checks::matching::Occurrence;
 use crate::late_output::regular_outputs;
@@ -142,7 +142,9 @@ impl<'a> StepList<'a> {
     /// Adds the faults, the failed writes and the aborted transactions of the window.
     pub(super) fn add_faults_and_failures(&mut self, window: &Window) {
         self.add_faults(window);
-        self.add_failed_writes(&failed_writes(self.participants, window));
+        let mut writes = failed_writes(self.participants, window);
+        writes.retain(|write| write.kind != WriteKind::RefusedByDependency);
+        self.add_failed_writes(&writes);
         let ends = &self.participants.recording.traffic.transaction_ends;
         for end in ends
             .iter()
@@ -151,6 +153,13 @@ impl<'a> StepList<'a> {
             let producer = self.participants.service_on(end.connection, end.sent);
             self.add(step_at(end.sent, producer, "aborts its transaction").to(kafka()));
         }
+    }
+
+    /// Adds the errors that dependencies have returned by themselves. Many are routine, so only some causes need them.
+    pub(super) fn add_refusals(&mut self, window: &Window) {
+        let mut writes = failed_writes(self.participants, window);
+        writes.retain(|write| write.kind == WriteKind::RefusedByDependency);
+        self.add_failed_writes(&writes);
     }
 
     /// Adds the errors that Kafka has returned by itself. Other steps show those of batches, and the injected ones.
@@ -223,7 +232,7 @@ impl<'a> StepList<'a> {
         }
     }
 
-    /// Adds a step that the instance of the latest step should have taken. `event` is a clause in the passive voice.
+    /// Adds a step that the instance of the latest step should have taken. `event` is a clause that says what never happened.
     pub(super) fn add_missing(&mut self, event: &str, receiver: Participant) {
         let of_service = self
             .steps
@@ -242,7 +251,7 @@ impl<'a> StepList<'a> {
 
     /// Adds that the service has not written the output of a rule.
     pub(super) fn add_missing_output(&mut self, rule: &Rule) {
-        let event = format!("the output is written to {}", place_of_outputs(rule));
+        let event = format!("the output is never written to {}", place_of_outputs(rule));
         self.add_missing(&event, self.receiver_of_outputs(rule));
     }
 

@@ -203,17 +203,20 @@ fn failed_request(
         RequestResult::Answered => return None,
         RequestResult::NoResponse if request.delivered.is_none() => {
             let verb = if noticed.is_some() {
-                "drops it"
+                "resets the connection instead"
             } else {
                 "holds it back"
             };
             format!("sends {name}; the test {verb}")
         }
         RequestResult::NoResponse => format!("sends {name}, which arrives, but gets no response"),
-        RequestResult::InjectedError(text) | RequestResult::Error(text) if text.is_empty() => {
+        RequestResult::Error(text) if text.is_empty() => {
             format!("sends {name}, and gets an error")
         }
-        RequestResult::InjectedError(text) | RequestResult::Error(text) => {
+        RequestResult::InjectedError(text) => {
+            format!("sends {name}; the test fails it with {text:?}")
+        }
+        RequestResult::Error(text) => {
             format!("sends {name}, and gets {text:?}")
         }
     };

@@ -16,6 +16,9 @@ use crate::checks::amount::Totals;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::report::format::format_amount;
 
+/// A resumed instance finishes its record within this time, before it learns that it has lost the partition.
+const RESUMED_WORK: Duration = Duration::from_millis(300);
+
 /// The first and the last output of one input.
 pub(super) fn explain_duplicate<'a>(
     matching: &'a Matching<'a>,
@@ -40,11 +43,44 @@ pub(super) fn explain_duplicate<'a>(
         );
         diagnosis
     };
+    if let [_, again, ..] = fetches[..]
+        && let Some(diagnosis) = read_despite_commit(matching, &mut steps, input, again)
+    {
+        return steps.conclude(diagnosis);
+    }
     match diagnosis.cause {
         None if is_repeated_input(matching, input) => steps.conclude(diagnosis::INPUT_REPEATED),
         None if input.partition.is_none() => steps.conclude(diagnosis::PUBLISHED_TWICE),
         _ => steps.conclude(diagnosis),
     }
+}
+
+/// The cause if the input was already committed at its fetch `again`. `None` if it was not.
+fn read_despite_commit(
+    matching: &Matching<'_>,
+    steps: &mut StepList<'_>,
+    input: Occurrence<'_>,
+    again: &FetchedRange,
+) -> Option<Diagnosis> {
+    let traffic = matching.times.traffic;
+    let commit = traffic.commits.iter().find(|commit| {
+        commit.partition == again.partition
+            && commit.offset > input.offset
+            && commit.at < again.at
+            && !commit.transactional
+    })?;
+    steps.add_commit(commit, ", past the record");
+    let mut later = traffic
+        .commits
+        .iter()
+        .filter(|other| other.partition == commit.partition && other.at > again.at)
+        .peekable();
+    let has_changed = later.peek().is_some() && later.all(|other| other.group != commit.group);
+    Some(if has_changed {
+        diagnosis::CHANGED_GROUP
+    } else {
+        diagnosis::IGNORED_COMMITTED_OFFSET
+    })
 }
 
 /// Whether the test has written this input a second time.
@@ -138,6 +174,17 @@ fn repeated_in_store(
         let has_lost_response = writes
             .iter()
             .any(|write| write.kind == WriteKind::Dependency && write.may_be_stored);
+        if let Some((fetch, lost)) = fetches
+            .first()
+            .zip(writes.first())
+            .filter(|_| has_lost_response)
+        {
+            let retry = traffic.commits.iter().find(|commit| commit.at > lost.sent);
+            steps.add_requests(
+                &steps.consumer(fetch),
+                &(lost.sent..=retry.map_or(traffic.now, |commit| commit.at)),
+            );
+        }
         return if has_lost_response {
             diagnosis::WRITE_REPEATED
         } else {
@@ -149,13 +196,8 @@ fn repeated_in_store(
     let resumed = find_event(matching, &(first.at..=again.at), ServiceFault::Pause).and(
         find_event(matching, &(again.at..=traffic.now), ServiceFault::Resume),
     );
-    // A resumed instance finishes its record before it learns that it has lost the partition.
     let first_end = match resumed {
-        Some(at) => traffic
-            .incidents
-            .iter()
-            .find(|incident| incident.at > at)
-            .map_or(at, |incident| incident.at),
+        Some(at) => at.saturating_add(RESUMED_WORK),
         None => writes
             .first()
             .map_or(again.at, |write| write.sent.min(again.at)),

@@ -106,6 +106,13 @@ fn losses() -> Vec<(&'static str, Run)> {
                 .fetched(1, 2)
                 .committed(2),
         ),
+        (
+            "an ignored failure without a commit",
+            fetched_two("in -> out")
+                .failed("a")
+                .acked("b")
+                .alive_for(30),
+        ),
         ("a loss without any fault", half_done().committed(2)),
         ("a send that is not repeated", run().failed("a")),
         (
@@ -136,6 +143,14 @@ fn wrong_outputs() -> Vec<(&'static str, Run)> {
                 .fetched(0, 2)
                 .acked("ab")
                 .committed(2),
+        ),
+        (
+            "a duplicate after a commit",
+            fetched_two("in => out")
+                .acked("ab")
+                .committed(2)
+                .fetched(0, 2)
+                .acked("ab"),
         ),
         (
             "a wrong order",
@@ -234,11 +249,11 @@ fn a_step_has_the_log_lines_about_its_record_and_its_errors() {
         .logged("1")
         .logged("2")
         .logged("got b")
-        .logged("ERROR: timeout")
+        .logged("2027-01-09T05:00:00.123Z ERROR 77 --- [shop] [main] o.s.k.Listener : timeout")
         .committed(2)
         .logged("later");
     let steps = explanation(run).steps;
-    assert_eq!(steps[0].log, ["got b", "ERROR: timeout"]);
+    assert_eq!(steps[0].log, ["got b", "ERROR timeout"]);
     assert_eq!(steps[1].log, ["later"]);
 }
 

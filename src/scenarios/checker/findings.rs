@@ -105,19 +105,12 @@ pub struct RelatedEvent {
     pub(crate) answered: Micros,
 }
 
-/// `value_offset` is the offset at which the response has the record of the violation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum EventKind {
-    Write {
-        is_acked: bool,
-    },
-    Read {
-        value_offset: Option<i64>,
-    },
+    Write,
+    Read,
     /// The read of a whole replica, after the load.
-    Replica {
-        value_offset: Option<i64>,
-    },
+    Replica,
     Transaction,
     Commit,
     OffsetFetch,

@@ -80,9 +80,7 @@ fn write(
     RelatedEvent {
         at: attempt.sent,
         answered: attempt.answered,
-        kind: EventKind::Write {
-            is_acked: attempt.is_acked(),
-        },
+        kind: EventKind::Write,
         node: Some(attempt.broker),
         what: format!(
             "{} sends {value} to {} for {} ({kind}); after {:.3} ms: {outcome}",
@@ -126,11 +124,7 @@ fn of_read(history: &History, read: &Read, place: ViolationLocation) -> RelatedE
     RelatedEvent {
         at: read.sent,
         answered: read.answered,
-        kind: EventKind::Read {
-            value_offset: read
-                .records()
-                .and_then(|records| offset_of(records, place.value)),
-        },
+        kind: EventKind::Read,
         node: Some(read.broker),
         what: format!(
             "{} reads {} from offset {} at {}: {result}",
@@ -173,9 +167,7 @@ fn transactions(history: &History, place: ViolationLocation) -> Vec<RelatedEvent
         Some(RelatedEvent {
             at: read.answered,
             answered: read.answered,
-            kind: EventKind::Read {
-                value_offset: Some(offset),
-            },
+            kind: EventKind::Read,
             node: Some(node),
             what,
         })
@@ -294,9 +286,7 @@ fn replicas(history: &History, place: ViolationLocation) -> Vec<RelatedEvent> {
         .map(|replica| RelatedEvent {
             at: replica.ended,
             answered: replica.ended,
-            kind: EventKind::Replica {
-                value_offset: offset_of(&replica.records, place.value),
-            },
+            kind: EventKind::Replica,
             node: Some(replica.node),
             what: format!(
                 "{}'s replica of {} was read from offset {} to {}: {}",
@@ -328,7 +318,7 @@ fn show(records: &Records, place: ViolationLocation) -> String {
     parts.join(", ")
 }
 
-fn content_at(records: &Records, offset: i64) -> Option<String> {
+pub(super) fn content_at(records: &Records, offset: i64) -> Option<String> {
     let mut runs = records.values.iter();
     if let Some(run) = runs.find(|run| (run.0..run.end()).contains(&offset)) {
         return Some(ValueId(run.1.0 + (offset - run.0) as u64).to_string());
@@ -340,7 +330,7 @@ fn content_at(records: &Records, offset: i64) -> Option<String> {
     Some(format!("{:?} bytes", other.kind).to_lowercase())
 }
 
-fn offset_of(records: &Records, value: Option<ValueId>) -> Option<i64> {
+pub(super) fn offset_of(records: &Records, value: Option<ValueId>) -> Option<i64> {
     records
         .values
         .iter()

@@ -18,7 +18,7 @@ pub(super) struct ShownDefects(BTreeSet<String>);
 pub(super) struct Failures {
     /// The most important first.
     pub described: Vec<String>,
-    /// The explanation of the first failure, if it has any steps.
+    /// The explanation of the first failure that has any steps.
     pub explanation: Option<Explanation>,
     /// The wait that has ended a failed run, if it is no violation itself.
     pub unjudged_ending: Option<String>,
@@ -47,9 +47,11 @@ impl ShownDefects {
                 violation.needs_no_fault,
             )
         });
-        let explanation = violations.first().map(|first| first.explanation.clone());
+        let mut explanations = violations.iter().map(|violation| &violation.explanation);
         let mut failures = Failures {
-            explanation: explanation.filter(|explanation| !explanation.steps.is_empty()),
+            explanation: explanations
+                .find(|explanation| !explanation.steps.is_empty())
+                .cloned(),
             ..Failures::default()
         };
         if violations.first().is_some_and(|first| !is_ending(first)) {

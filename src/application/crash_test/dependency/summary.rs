@@ -5,6 +5,8 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 const MAX_PATH_CHARS: usize = 60;
+/// A longer segment of a path may be a token, as in the address of a webhook.
+const MAX_SEGMENT_BYTES: usize = 20;
 
 /// A comment or a string. If a string has a backslash or begins with a dollar sign, its end is uncertain, so the rest goes too.
 static NOT_CODE: LazyLock<Regex> = LazyLock::new(|| {
@@ -48,10 +50,18 @@ pub(super) fn path_of(target: &str) -> String {
         None if before_query.starts_with('/') => before_query,
         None => "",
     };
-    path.chars()
-        .take_while(|letter| *letter != ';')
-        .take(MAX_PATH_CHARS)
-        .collect()
+    let without_parameters = path.split(';').next().unwrap_or_default();
+    let segments: Vec<_> = without_parameters
+        .split('/')
+        .map(|segment| {
+            if segment.len() > MAX_SEGMENT_BYTES {
+                "***"
+            } else {
+                segment
+            }
+        })
+        .collect();
+    segments.join("/").chars().take(MAX_PATH_CHARS).collect()
 }
 
 #[cfg(test)]
@@ -89,6 +99,7 @@ mod tests {
             ("/charges?token=secret", "/charges"),
             ("/charges;jsessionid=secret", "/charges"),
             ("http://app:secret@pay.test/charges#secret", "/charges"),
+            ("/hooks/secretsecretsecretsecret", "/hooks/***"),
             ("http://app:secret@pay.test", "/"),
             ("app:secret@pay.test:443", ""),
         ] {

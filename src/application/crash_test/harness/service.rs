@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Harness, Load, TICK};
 use crate::Recording;
+use crate::crash_test::INSTANCE_MARK;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::instances::Age;
@@ -21,7 +22,7 @@ impl Harness<'_> {
     pub(crate) async fn spawn(&mut self) -> Outcome {
         self.before_start = self.environment.activity().await?;
         let number = self.instances.next_number();
-        self.mark(&format!("start of instance {number}"));
+        self.mark(&format!("{INSTANCE_MARK} {number}"));
         let awaited = self.waiting_for.send_replace("the command to start".into());
         let life = InstanceLife {
             number,
@@ -160,8 +161,9 @@ impl Harness<'_> {
     }
 
     pub(crate) async fn resume(&self) -> Outcome {
-        self.instances.signal_all(Signal::SIGCONT).await?;
-        self.record(ServiceFault::Resume).await
+        // The record comes first, so that it precedes the requests of the resumed instance.
+        self.record(ServiceFault::Resume).await?;
+        Ok(self.instances.signal_all(Signal::SIGCONT).await?)
     }
 
     /// Notes the servers to which the service is connected. Kills the service and fails if one is another broker.

@@ -381,13 +381,18 @@ fn finding_lines<'a>(
         .explanation
         .as_ref()
         .filter(|_| finding.severity <= Severity::Unknown);
-    if let Some(explanation) = explanation.filter(|new| {
-        !shown
+    if let Some(new) = explanation {
+        if shown
             .iter()
             .any(|old| old.cause == new.cause && old.fix == new.fix)
-    }) {
-        shown.push(explanation);
-        lines.extend(explanation_lines(explanation, INDENT, style));
+        {
+            lines.push(format!(
+                "{INDENT}cause      the same as above; the HTML report has the steps"
+            ));
+        } else {
+            shown.push(new);
+            lines.extend(explanation_lines(new, INDENT, style));
+        }
     }
     lines.extend(
         finding

@@ -144,7 +144,9 @@ fn name(violation: &Violation, style: Style) -> String {
 
 fn explain(violation: &Violation, style: Style) -> String {
     let mut lines = vec![name(violation, style)];
-    lines.extend(explanation_lines(&violation.explanation, "  ", style));
+    if !violation.explanation.steps.is_empty() {
+        lines.extend(explanation_lines(&violation.explanation, "  ", style));
+    }
     let repeat = escape(&violation.repeat);
     lines.push(format!("  {} {repeat}", style.cyan("repeat:")));
     lines.join("\n")

@@ -16,6 +16,7 @@ use super::{
 use crate::crash_test::dependency::idle_messages::Fingerprint;
 use crate::crash_test::dependency::protocol::{Conversation, Forwarded, Interference, Protocol};
 use crate::crash_test::dependency::refusal::find_refusal;
+use crate::crash_test::dependency::summary::statement_kinds;
 use crate::service_history::RequestResult;
 
 const BUFFER_BYTES: usize = 16 << 10;
@@ -305,15 +306,29 @@ impl Connection {
             }
             _ => false,
         };
+        let mut rejected = None;
         let interference = Interference {
             declines_tls: matches!(state.tls, TlsPolicy::TryToDecline | TlsPolicy::Decline),
             rejects: &mut |statement| {
                 let is_rejected = rejects(statement);
-                self.is_rejected |= is_rejected;
+                if is_rejected {
+                    rejected = Some(statement.to_owned());
+                }
                 is_rejected
             },
         };
         let forwarded = self.conversation.request(bytes, interference);
+        self.is_rejected |= rejected.is_some();
+        // A message may have several statements, and its first bytes may have only a BEGIN.
+        if let Some(request) = self.logged
+            && let Some(kind) = rejected.and_then(|sql| {
+                statement_kinds(&sql)
+                    .into_iter()
+                    .find(|kind| kind != "BEGIN")
+            })
+        {
+            state.log.rename(request, kind);
+        }
         state.protocol = self.conversation.protocol().unwrap_or(state.protocol);
         forwarded
     }

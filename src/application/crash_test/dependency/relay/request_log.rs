@@ -50,6 +50,12 @@ impl RequestLog {
         id
     }
 
+    pub(super) fn rename(&mut self, id: RequestId, summary: String) {
+        if let Some(request) = self.requests.get_mut(&id) {
+            request.summary = summary;
+        }
+    }
+
     pub(super) fn note_routine(&mut self, id: RequestId) {
         if let Some(request) = self.requests.get_mut(&id) {
             request.is_routine = true;

@@ -85,7 +85,7 @@ fn violation() -> Violation {
         evidence: vec![
             evidence(
                 2_499_000,
-                EventKind::Write { is_acked: true },
+                EventKind::Write,
                 "client-1 sends v0.17 to node-1 for orders-0, acked",
             ),
             evidence(KILLED, EventKind::Fault, "fault begins: kill node-1"),
@@ -94,7 +94,7 @@ fn violation() -> Violation {
                 EventKind::Leader,
                 "node-3 reports node-2 as leader of orders-0 in epoch 2",
             ),
-            evidence(LOAD.end, EventKind::Replica { value_offset: None }, HOSTILE),
+            evidence(LOAD.end, EventKind::Replica, HOSTILE),
         ],
         explanation: Explanation {
             steps: vec![Step::new(

@@ -69,7 +69,7 @@ MISTAKES = [
 # By the name of a mistake: a part of the cause that its explanation must name.
 CAUSES = {
     "commit-first": "before its output was stored",
-    "auto-commit": "as auto commit does",
+    "auto-commit": "before its output was stored",
     "unawaited-send": "before its output was stored",
     "off-by-one": "did not resume at the committed offset",
     "sqlite": "before its output was stored",

@@ -18,7 +18,7 @@ from registries import INSTALLED, PROGRAMS, need, once, run
 SINKS = EXAMPLES / "postgres"
 # The round that finds each wrong sink, its finding, and a part of its cause.
 FAILING_ROUNDS = {
-    "auto_commit": ("kill-before-write", "missing-output", "as auto commit does"),
+    "auto_commit": ("kill-before-write", "missing-output", "before its output was stored"),
     "two_transactions": ("kill-before-write", "missing-output", "first attempt did not finish"),
     "logs_errors": ("failed-write", "missing-output", "request to the dependency failed"),
     "check_then_insert": ("frozen-instance", "repeated-output", "Both then stored the output"),

@@ -121,8 +121,11 @@ fn a_service_with_a_store_that_the_test_cannot_search_gets_the_line_for_a_rule()
 
 #[test]
 fn a_service_that_flushes_late_gets_the_line_for_a_longer_wait() {
+    // The timer starts at the first record, so that a slow start does not shorten the delay.
+    const FLUSH: &str =
+        "until [ -s ids.late ]; do sleep 0.1; done; while sleep 8; do cp ids.late ids; done";
     let user = User::new();
-    let service = format!("touch ids; {SINK}.late & while sleep 8; do cp ids.late ids; done");
+    let service = format!("touch ids; rm -f ids.late; {SINK}.late & {FLUSH}");
     let lines = suggested_lines(crash_test(&user, &[SINK_RULE, NO_FAULT], &service));
     write(&user, "chronik.toml", &uncomment(&lines, "settle"));
     write(&user, "service", &service);

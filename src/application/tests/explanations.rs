@@ -88,6 +88,10 @@ fn losses() -> Vec<(&'static str, Run)> {
     vec![
         ("a commit before the output", committed_first()),
         (
+            "a commit by a timer",
+            half_done().after(3).committed(2).fault(APP_KILL),
+        ),
+        (
             "an ignored failure of a send",
             half_done().failed("b").committed(2),
         ),

@@ -1,5 +1,5 @@
-//! `second-instance`: the service loses partitions under load, and gets them back. It then loses them once more while its
-//! writes are held. If the service cannot run twice, the test itself joins its group.
+//! `second-instance`: the service loses partitions under load, and gets them back, twice. It then loses them once more
+//! while its writes are held. If the service cannot run twice, the test itself joins its group.
 
 use chronik_supervisor::wait::{Unmet, unmet};
 use chronik_supervisor::{ClientEffect, FaultApi, ServiceFault};
@@ -38,6 +38,12 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
         return Err(no_partition_moved(harness));
     }
     harness.catch_up().await?;
+    // A service that collects records has none in hand just after a flush, and the test cannot see that. So it gets
+    // a second pair of rebalances.
+    if harness.instances().count() == 1 {
+        scale_out_and_in(harness).await?;
+        harness.catch_up().await?;
+    }
     if harness.instances().count() == 1 {
         replace_instance(harness).await?;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_report::{Mark, Participant};
 use chronik_supervisor::Fault;
-use chronik_supervisor::traffic::{FetchedRange, Resumption};
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, Traffic};
 
 use super::Analysis;
 use super::diagnosis::{self, Diagnosis};
@@ -212,9 +212,41 @@ fn without_fetch_or_commit<'a>(
             diagnosis::UNEXPLAINED_LOSS
         });
     };
-    steps.add_commit(commit, ", without having fetched the record");
+    let (remark, diagnosis) = if is_start_position(traffic, commit) {
+        steps.add_production(input, commit.at, "writes the record");
+        (
+            " as its start, before it has fetched anything",
+            diagnosis::STARTED_AT_END,
+        )
+    } else {
+        (
+            ", without having fetched the record",
+            diagnosis::COMMITTED_BEYOND_FETCH,
+        )
+    };
+    steps.add_commit(commit, remark);
     steps.mark(Some(Mark::Wrong));
-    steps.conclude(diagnosis::COMMITTED_BEYOND_FETCH)
+    steps.conclude(diagnosis)
+}
+
+/// Whether an instance has made this commit before it got any record of the partition. Spring Kafka commits the position
+/// at which a consumer without a committed offset begins.
+fn is_start_position(traffic: &Traffic, commit: &CommittedOffset) -> bool {
+    let mut ends = traffic
+        .faults
+        .iter()
+        .filter(|period| ends_the_service(period));
+    let started = ends
+        .rfind(|period| period.began < commit.at)
+        .map_or_default(|period| period.began);
+    let since_start = started..commit.at;
+    let has_fetched = traffic.fetches.iter().any(|fetch| {
+        fetch.partition == commit.partition && fetch.records > 0 && since_start.contains(&fetch.at)
+    });
+    let has_resumed = traffic.resumptions.iter().any(|resumption| {
+        resumption.partition == commit.partition && since_start.contains(&resumption.at)
+    });
+    !has_fetched && !has_resumed
 }
 
 /// The cause if the producer could not know that its write was lost.

@@ -179,7 +179,8 @@ fn repeated_in_store(
             .zip(writes.first())
             .filter(|_| has_lost_response)
         {
-            let retry = traffic.commits.iter().find(|commit| commit.at > lost.sent);
+            let noticed = lost.noticed.unwrap_or(lost.sent);
+            let retry = traffic.commits.iter().find(|commit| commit.at > noticed);
             steps.add_requests(
                 &steps.consumer(fetch),
                 &(lost.sent..=retry.map_or(traffic.now, |commit| commit.at)),

@@ -117,6 +117,27 @@ fn losses() -> Vec<(&'static str, Run)> {
                 .acked("b")
                 .alive_for(30),
         ),
+        (
+            "a commit of the start position",
+            run()
+                .expect("in -> out")
+                .stored("in", "a")
+                .after(1)
+                .committed(1)
+                .stored("in", "b")
+                .fetched(1, 2)
+                .acked("b")
+                .committed(2),
+        ),
+        (
+            "a commit beyond the fetch",
+            run()
+                .expect("in -> out")
+                .stored("in", "ab")
+                .fetched(0, 1)
+                .acked("a")
+                .committed(2),
+        ),
         ("a loss without any fault", half_done().committed(2)),
         ("a send that is not repeated", run().failed("a")),
         (

@@ -85,6 +85,7 @@ fn header(report: &ApplicationReport) -> Markup {
         @if let Some(sentence) = sentence { p.headline { (sentence) } }
         ul.facts {
             @if let Some(worst) = worst { li { "round " b { (worst.narrowest()) } } }
+            @if let Some(finding) = report.main_finding().filter(|_| worst.is_none()) { li { code { (finding.subject) } } }
             @for exception in report.exceptions() { li { (exception) } }
         }
     }

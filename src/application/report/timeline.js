@@ -4,7 +4,7 @@ const { end, rows } = JSON.parse(svg.dataset.timeline);
 const select = document.querySelector("#timeline select");
 const followed = [...document.querySelectorAll(".followed")];
 
-const LEFT = 84;
+const LEFT = 100;
 const COLUMN = 3;
 const LETTER = 6;
 const HEIGHTS = { heading: 24, spans: 20, counts: 44, level: 44 };

@@ -41,11 +41,17 @@ struct Connection {
     response_hold: Option<oneshot::Sender<HeldResponse>>,
     /// Closes when the test releases the error for the present bytes.
     rejection_hold: Option<oneshot::Receiver<()>>,
-    /// The present message in the log of requests.
-    logged: Option<RequestId>,
-    /// Whether the relay can name the present message. A statement and an HTTP request always get a response.
+    message: LoggedMessage,
+}
+
+/// The present message of a connection.
+#[derive(Default)]
+struct LoggedMessage {
+    /// `None` before the first message.
+    id: Option<RequestId>,
+    /// Whether the relay can name it. A statement and an HTTP request always get a response.
     has_summary: bool,
-    /// Whether the test has made the present message fail.
+    /// Whether the test has made it fail.
     is_rejected: bool,
 }
 
@@ -81,7 +87,7 @@ impl DependencyRelay {
             ended = exchange => ended.map(drop),
         };
         // The message that closes a session gets no response.
-        let result = if ended.is_ok() && !lock(&connection).has_summary {
+        let result = if ended.is_ok() && !lock(&connection).message.has_summary {
             RequestResult::Answered
         } else {
             RequestResult::NoResponse
@@ -126,7 +132,7 @@ impl DependencyRelay {
                     .map_err(io::Error::other)?;
                 lock(connection).note_response();
                 self.log_response(&lock(connection), find_refusal(forwarded.to_service));
-            } else if let Some(request) = lock(connection).logged {
+            } else if let Some(request) = lock(connection).message.id {
                 lock(&self.state).log.note_delivery(request);
             }
             server.write_all(&forwarded.to_server).await?;
@@ -178,15 +184,17 @@ impl DependencyRelay {
         // The service has not waited for a response to its previous message, or expects none.
         self.log_result(connection, RequestResult::Answered);
         let summary = connection.conversation.summary(message);
-        connection.has_summary = !summary.is_empty();
-        connection.logged = Some(lock(&self.state).log.begin(connected, summary));
-        connection.is_rejected = false;
+        connection.message = LoggedMessage {
+            has_summary: !summary.is_empty(),
+            id: Some(lock(&self.state).log.begin(connected, summary)),
+            is_rejected: false,
+        };
     }
 
     fn log_response(&self, connection: &Connection, refusal: Option<String>) {
         let result = match refusal {
             None => RequestResult::Answered,
-            Some(text) if connection.is_rejected => RequestResult::InjectedError(text),
+            Some(text) if connection.message.is_rejected => RequestResult::InjectedError(text),
             // The errors of some servers repeat the request, which may have a password.
             Some(_) if connection.conversation.protocol() == Some(Protocol::Other) => {
                 RequestResult::Error(String::new())
@@ -204,7 +212,7 @@ impl DependencyRelay {
     }
 
     fn log_result(&self, connection: &Connection, result: RequestResult) {
-        if let Some(request) = connection.logged {
+        if let Some(request) = connection.message.id {
             lock(&self.state).log.end(request, result);
         }
     }
@@ -224,7 +232,7 @@ impl DependencyRelay {
         connection.response_hold = None;
         connection.is_counted = connection.is_for_a_record(fingerprint, &state);
         if !connection.is_counted {
-            if let Some(request) = connection.logged {
+            if let Some(request) = connection.message.id {
                 state.log.note_routine(request);
             }
             return None;
@@ -318,9 +326,9 @@ impl Connection {
             },
         };
         let forwarded = self.conversation.request(bytes, interference);
-        self.is_rejected |= rejected.is_some();
+        self.message.is_rejected |= rejected.is_some();
         // A message may have several statements, and its first bytes may have only a BEGIN.
-        if let Some(request) = self.logged
+        if let Some(request) = self.message.id
             && let Some(kind) = rejected.and_then(|sql| {
                 statement_kinds(&sql)
                     .into_iter()

@@ -38,6 +38,8 @@ use crate::library::{ClientLibrary, Library};
 
 /// The faults and errors within this time before a problem may have caused it.
 const LEAD_TIME: Duration = Duration::from_secs(10);
+/// The search for the best example of a duplicate reads all fetches for each of this many.
+const MAX_CANDIDATES: usize = 100;
 /// A log with one of these texts is that of a Spring application.
 const SPRING_MARKS: [&str; 3] = ["org.springframework", "o.s.k", ":: Spring Boot ::"];
 
@@ -134,9 +136,11 @@ fn analyze<'a>(
                     )
                 }),
         ),
-        RuleProblem::Repeated(pairs) => Box::new(pairs.iter().map(move |outputs| {
-            wrong_output::explain_duplicate(matching, *outputs).about(input_of(outputs[0]))
-        })),
+        RuleProblem::Repeated(pairs) => {
+            Box::new(redelivered_first(matching, pairs).map(move |outputs| {
+                wrong_output::explain_duplicate(matching, *outputs).about(input_of(outputs[0]))
+            }))
+        }
         RuleProblem::OutOfOrder(pairs) => Box::new(pairs.iter().map(move |outputs| {
             wrong_output::explain_order(matching, *outputs).about(input_of(outputs[0]))
         })),
@@ -162,6 +166,19 @@ fn analyze<'a>(
         }
         RuleProblem::InOpenTransaction(_) | RuleProblem::Undecided(_) => Box::new(empty()),
     }
+}
+
+/// The recording may end before the second fetch of the newest duplicates. So one that has this fetch comes first.
+fn redelivered_first<'a>(
+    matching: &Matching<'a>,
+    pairs: &'a [[Occurrence<'a>; 2]],
+) -> impl Iterator<Item = &'a [Occurrence<'a>; 2]> + use<'a> {
+    let first = pairs.iter().take(MAX_CANDIDATES).position(|outputs| {
+        let input = matching.inputs.committed[&outputs[0].id][0];
+        matching.times.fetches(input).nth(1).is_some()
+    });
+    let (earlier, rest) = pairs.split_at(first.unwrap_or(0));
+    rest.iter().chain(earlier)
 }
 
 /// The first waiting input of each partition. The one that was fetched most often comes first, because it may block the

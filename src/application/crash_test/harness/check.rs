@@ -16,6 +16,11 @@ use crate::round::RoundStatus;
 
 /// The time between two checks of the rules. It grows while a service makes no progress.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
+const WRONG_OUTPUTS: [FindingKind; 3] = [
+    FindingKind::RepeatedOutput,
+    FindingKind::UnexpectedOutput,
+    FindingKind::OutOfOrder,
+];
 const OTHER_WRITER: &str = "the input keeps getting records that the test has not written, so the service never catches up; switch off the producer that writes them";
 
 /// The last time that the service wrote a new output.
@@ -67,6 +72,7 @@ impl Harness<'_> {
                 () = until(&is_interrupted) => return Ok(()),
                 report = self.check() => report?,
             };
+            let report = self.with_all_requests(report).await?;
             let done = report.rules.iter().map(|rule| rule.done).sum();
             if done > last.done {
                 last = self.output_now(done);
@@ -98,6 +104,21 @@ impl Harness<'_> {
             let pause = CHECK_EVERY + last.at.elapsed() / 10;
             self.wait(Load::Idle, pause, |_| is_interrupted()).await?;
         }
+    }
+
+    /// A check reads the traffic before the outputs, so it can find an output without the requests that have caused it. If
+    /// such an output ends the round at once, this checks again, so that the explanation has those requests.
+    async fn with_all_requests(&mut self, report: ApplicationReport) -> Outcome<ApplicationReport> {
+        let worst_kind = |report: &ApplicationReport| Some(report.findings.first()?.kind);
+        if !worst_kind(&report).is_some_and(|kind| WRONG_OUTPUTS.contains(&kind)) {
+            return Ok(report);
+        }
+        let later = self.check().await?;
+        Ok(if worst_kind(&later) == worst_kind(&report) {
+            later
+        } else {
+            report
+        })
     }
 
     /// The number of ids in the topics that the test feeds.

@@ -3,10 +3,10 @@
 
 use chronik_client::admin::CoordinatorOf;
 use chronik_model::NodeId;
-use chronik_supervisor::{Fault, ProcessFault};
+use chronik_supervisor::{Fault, FaultApi, ProcessFault};
 use tokio::time::Instant;
 
-use super::shared::requests::{hold_write_to, used_leaders};
+use super::shared::requests::{hold_write_to, missed, used_leaders};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
@@ -28,9 +28,23 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
         .ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))?;
     if output.is_some() {
         // Otherwise only chance decides whether a write waits for the dead broker, which may also lead its input.
-        hold_write_to(harness, *leader).await?;
+        let is_held = hold_write_to(harness, *leader).await?;
+        if writes_without_acks(harness) {
+            if !is_held {
+                return Err(missed(FaultApi::Produce));
+            }
+            // The held write is lost for good only once its input is committed. If the broker also coordinates the group,
+            // an earlier kill would fail that commit, and the service would process the input again.
+            let time_to_commit = harness.profile().time_to_commit();
+            harness.pass_time(Load::Steady, time_to_commit).await?;
+        }
     }
     kill(harness, *leader).await.map(drop)
+}
+
+fn writes_without_acks(harness: &Harness<'_>) -> bool {
+    let batches = &harness.checker().recording.traffic.batches;
+    batches.iter().any(|batch| batch.acks == 0)
 }
 
 /// Kills the coordinator of the group that has committed last.

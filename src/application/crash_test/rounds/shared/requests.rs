@@ -63,16 +63,15 @@ pub(crate) async fn feed_until_hit(
 }
 
 /// Holds the produce requests to one node, and feeds the service until it has sent one, or for the time of a step.
-pub(crate) async fn hold_write_to(harness: &mut Harness<'_>, node: NodeId) -> Outcome {
+/// Returns whether a request is held.
+pub(crate) async fn hold_write_to(harness: &mut Harness<'_>, node: NodeId) -> Outcome<bool> {
     let hold = ClientFault {
         client: None,
         nodes: Some(vec![node]),
         effect: ClientEffect::HoldRequests(FaultApi::Produce),
     };
     let hold = harness.inject(Fault::Client(hold)).await?;
-    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady)
-        .await
-        .map(drop)
+    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady).await
 }
 
 /// Waits until a fault for a single produce request has hit it.

@@ -3,12 +3,13 @@
 //! They check what a client must do (one batch per partition, sequence numbers without a gap, valid
 //! checksums). They do not replicate and do not write to disk.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::defaults::MAX_FRAME_BYTES;
+use chronik_platform::host::HashMap;
 use chronik_protocol::frame::{decode_request, encode_response};
 use chronik_protocol::records::{patch, validate_for_append};
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;

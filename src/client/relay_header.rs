@@ -12,9 +12,9 @@ use std::net::SocketAddr;
 
 use chronik_model::acl::Principal;
 use chronik_model::security::{Mechanism, Secret};
+use chronik_platform::host::net::TcpStream;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// Neither a Kafka frame nor a TLS handshake begins with this byte.
 const MARKER: u8 = 0xff;
@@ -41,7 +41,7 @@ pub struct RelayAdmission {
 
 impl RelayHeader {
     /// Fails if the connection has ended.
-    pub async fn write(&self, node: &mut TcpStream) -> io::Result<()> {
+    pub async fn write(&self, node: &mut (impl AsyncWrite + Unpin)) -> io::Result<()> {
         let json = serde_json::to_vec(self)?;
         let length = (json.len() as u32).to_be_bytes();
         node.write_all(&[&[MARKER], &length[..], &json].concat())

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use chronik_model::defaults::{ORPHAN_EXIT_TIMEOUT, ORPHAN_RETRY_PAUSE};
 use chronik_model::{ClusterId, NodeId, NodeSpec, SyncMode, seal, unseal};
+use chronik_platform::host::thread;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use serde::de::DeserializeOwned;
@@ -18,11 +19,11 @@ use tokio::time::{Instant, sleep};
 use super::error::FatalError;
 
 const IDENTITY: &str = "node.json";
-/// The file of [`Cluster::disk_loss`](super::cluster::Cluster::disk_loss).
+/// The file of [`ReplicaHost::disk_loss`](super::cluster::ReplicaHost::disk_loss).
 pub(crate) const DISK_LOSS: &str = "disk-loss.json";
-/// The file of [`Cluster::last_move`](super::cluster::Cluster::last_move).
+/// The file of [`ReplicaHost::last_move`](super::cluster::ReplicaHost::last_move).
 pub(crate) const LAST_MOVE: &str = "last-move.json";
-/// The file of [`Cluster::last_added`](super::cluster::Cluster::last_added).
+/// The file of [`ReplicaHost::last_added`](super::cluster::ReplicaHost::last_added).
 pub(crate) const LAST_ADDED: &str = "last-added.json";
 const LOCK: &str = "lock";
 
@@ -72,7 +73,7 @@ impl StoredIndex {
         let Self {
             dir, name, sync, ..
         } = self.clone();
-        tokio::task::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }, sync))
+        thread::spawn_blocking(move || write_sealed(&dir, name, &IndexFile { index }, sync))
             .await??;
         self.index.store(index, Ordering::Release);
         Ok(())

@@ -2,7 +2,7 @@
 //!
 //! This crate may use `client`, `ports` and the crates below them.
 //!
-//! [`run`] is the only entry point, called by `chronik-dev node --spec FILE`. A node reports to its
+//! [`run`] is called by `chronik-dev node --spec FILE`, and [`serve`] by the simulation. A node reports to its
 //! parent with lines on stdout ([`chronik_model::NodeReport`]), serves Kafka's protocol and HTTP,
 //! and exchanges messages with the other nodes (`link`). It never spawns a process and never reads
 //! the environment.
@@ -30,12 +30,16 @@ mod start;
 mod storage;
 mod transactions;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use chronik_model::{NodeExit, NodeReport, NodeSpec};
+use chronik_platform::host;
 
 use self::error::FatalError;
+pub use self::logging::{log_filter, with_topic_names};
 use self::report::report;
+pub use self::shutdown::ShutdownRequest;
+use self::shutdown::ShutdownRequests;
 #[cfg(fuzzing)]
 pub use self::storage::fuzz::damage_and_recover;
 
@@ -56,11 +60,23 @@ pub fn run(spec: &NodeSpec, search_routes: axum::Router) -> NodeExit {
         Ok(runtime) => runtime,
         Err(error) => return fatal(&FatalError::precondition(error.to_string())),
     };
-    let ended = runtime.block_on(start::run_node(spec.clone(), search_routes));
+    let mut requests = ShutdownRequests::of(spec);
+    let next_request = async || requests.next().await;
+    let exit = runtime.block_on(serve(spec.clone(), search_routes, next_request));
     // Do not wait for blocking threads: the one that reads stdin ends only when the parent closes
     // the pipe.
     runtime.shutdown_background();
-    match ended {
+    exit
+}
+
+/// Like [`run`], but on the current runtime, and without a logger or signal handlers. The node leaves the cluster when
+/// `next_request` returns, and stops at once when it returns again. Its tasks go on until the runtime ends.
+pub async fn serve(
+    spec: NodeSpec,
+    search_routes: axum::Router,
+    next_request: impl AsyncFnMut() -> std::io::Result<ShutdownRequest>,
+) -> NodeExit {
+    match start::run_node(spec, search_routes, next_request).await {
         Ok(()) => NodeExit::Left,
         Err(failure) => fatal(&failure),
     }
@@ -68,7 +84,7 @@ pub fn run(spec: &NodeSpec, search_routes: axum::Router) -> NodeExit {
 
 /// Milliseconds since the Unix epoch.
 pub fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
+    let now = host::wall_clock().duration_since(UNIX_EPOCH);
     now.map_or(0, |now| now.as_millis() as i64)
 }
 

@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use chronik_model::{Settings, TopicId};
+use chronik_platform::host::ProcessLocal;
 use regex::{Captures, Regex};
 use tracing_appender::non_blocking::WorkerGuard;
 use tracing_subscriber::EnvFilter;
@@ -24,7 +25,7 @@ static PARTITION_ID: LazyLock<Regex> =
 type RecentMetadata = [Option<Arc<MetadataImage>>; 2];
 
 fn recent_metadata() -> MutexGuard<'static, RecentMetadata> {
-    static RECENT: Mutex<RecentMetadata> = Mutex::new([None, None]);
+    static RECENT: ProcessLocal<Mutex<RecentMetadata>> = ProcessLocal::new(Mutex::default);
     RECENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -60,12 +61,17 @@ fn with_names(line: &str, name_of: impl Fn(TopicId) -> Option<String>) -> String
     named.into_owned()
 }
 
+/// Replaces each partition id in a log line of this node with a name such as `orders/0`.
+pub fn with_topic_names(line: &str) -> String {
+    with_names(line, topic_name)
+}
+
 /// Writes to stderr. It gets one whole line at a time.
 struct LogWriter;
 
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let named = with_names(&String::from_utf8_lossy(line), topic_name);
+        let named = with_topic_names(&String::from_utf8_lossy(line));
         io::stderr().write_all(named.as_bytes())?;
         Ok(line.len())
     }
@@ -92,7 +98,7 @@ pub(crate) fn start(settings: &Settings) -> WorkerGuard {
 
 /// Hides the errors that openraft logs when a Raft core that has already stopped is called. Every
 /// node that stops under load causes some. A core that fails logs its own error.
-fn log_filter(settings: &Settings) -> EnvFilter {
+pub fn log_filter(settings: &Settings) -> EnvFilter {
     let levels = if settings.logs_debug_lines() {
         "info,chronik=debug"
     } else {

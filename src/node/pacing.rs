@@ -1,8 +1,9 @@
 //! Adapts pauses and timeouts to a node that has thousands of partitions.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::defaults::TIME_PER_PARTITION;
+use tokio::time::Instant;
 
 /// A scan that is shorter than this needs no pause. That is a scan of about a hundred partitions.
 const SHORT_SCAN: Duration = Duration::from_micros(500);

@@ -1,8 +1,7 @@
 //! Reports from the node to its parent: JSON lines on stdout.
 
-use std::io::Write;
-
 use chronik_model::NodeReport;
+use chronik_platform::host;
 use chronik_ports::LimitReports;
 
 /// Names each limit that refuses something, in the log and for `status` and `doctor`. Never returns.
@@ -19,11 +18,5 @@ pub(crate) async fn forward_limit_reports(mut reports: LimitReports) {
 pub(crate) fn report(report: &NodeReport) {
     let mut line = serde_json::to_string(report).expect("a report is plain data");
     line.push('\n');
-    let mut stdout = std::io::stdout().lock();
-    // A write fails only if the parent no longer reads.
-    drop(
-        stdout
-            .write_all(line.as_bytes())
-            .and_then(|()| stdout.flush()),
-    );
+    drop(host::write_to_stdout(&line));
 }

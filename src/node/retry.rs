@@ -6,14 +6,16 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{GroupId, LastingRetry, NodeId};
+use chronik_platform::host::ProcessLocal;
+use tokio::time::Instant;
 
 /// Shorter retries are normal, for example during an election.
 const SHOWN_AFTER: Duration = Duration::from_secs(2);
 
-static FAILING: Mutex<BTreeMap<u64, FailingWork>> = Mutex::new(BTreeMap::new());
+static FAILING: ProcessLocal<Mutex<BTreeMap<u64, FailingWork>>> = ProcessLocal::new(Mutex::default);
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 struct FailingWork {

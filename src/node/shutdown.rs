@@ -1,5 +1,6 @@
 //! What stops a node: a signal, the end of its stdin, or the exit of its parent.
 
+use chronik_model::NodeSpec;
 use tokio::io::AsyncReadExt;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -23,48 +24,41 @@ pub(crate) fn bind_to_parent(parent: Option<u32>) -> Result<(), FatalError> {
 
 /// How a node was asked to stop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ShutdownRequest {
+pub enum ShutdownRequest {
     /// SIGTERM or SIGINT: transfer leaderships, then stop.
     Graceful,
     /// End of stdin: the whole cluster stops, or the parent exited. Flush and stop.
     Immediate,
 }
 
-/// Waits for a request to shut down: SIGTERM, SIGINT or, if a supervisor started the node (`has_parent`), the end of
-/// stdin. Fails if a signal handler cannot be installed.
-pub(crate) async fn wait_for_shutdown(has_parent: HasParent) -> std::io::Result<ShutdownRequest> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    tokio::select! {
-        _ = terminate.recv() => Ok(ShutdownRequest::Graceful),
-        _ = interrupt.recv() => Ok(ShutdownRequest::Graceful),
-        () = end_of_stdin(), if has_parent == HasParent::Yes => Ok(ShutdownRequest::Immediate),
+/// The requests to stop this process.
+pub(crate) struct ShutdownRequests {
+    /// Whether a parent process holds the other end of stdin. If so, the end of stdin is a request: the parent has closed
+    /// the pipe or exited.
+    watches_stdin: bool,
+}
+
+impl ShutdownRequests {
+    pub(crate) fn of(spec: &NodeSpec) -> Self {
+        Self {
+            watches_stdin: spec.parent_pid.is_some(),
+        }
     }
-}
 
-/// Waits for a second stop request, after which the node must stop immediately. A stop request is SIGTERM, SIGINT or,
-/// if the node has a parent process, the end of stdin.
-///
-/// If `first_request` was the end of stdin, only a signal counts, because stdin would report its end again at once.
-pub(crate) async fn wait_for_forced_shutdown(
-    has_parent: HasParent,
-    first_request: ShutdownRequest,
-) {
-    let has_parent = match first_request {
-        ShutdownRequest::Graceful => has_parent,
-        ShutdownRequest::Immediate => HasParent::No,
-    };
-    // Installing the signal handlers worked the first time, so it does not fail now.
-    drop(wait_for_shutdown(has_parent).await);
-}
-
-/// Whether a parent process holds the other end of stdin. If so, the end of stdin is a stop
-/// request: the parent has closed the pipe or exited.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum HasParent {
-    Yes,
-    /// The node was started by hand.
-    No,
+    /// Waits for SIGTERM, SIGINT or the end of stdin. Fails if a signal handler cannot be installed.
+    pub(crate) async fn next(&mut self) -> std::io::Result<ShutdownRequest> {
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        tokio::select! {
+            _ = terminate.recv() => Ok(ShutdownRequest::Graceful),
+            _ = interrupt.recv() => Ok(ShutdownRequest::Graceful),
+            () = end_of_stdin(), if self.watches_stdin => {
+                // Otherwise the next call would report the same end as a second request.
+                self.watches_stdin = false;
+                Ok(ShutdownRequest::Immediate)
+            }
+        }
+    }
 }
 
 async fn end_of_stdin() {

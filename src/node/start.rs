@@ -1,22 +1,26 @@
 //! Starts a node, runs it, and stops it.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use axum::Router;
 use chronik_client::passwords::BrokerPasswords;
-use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec};
+use chronik_model::{BootId, GroupId, MemberId, NodeExit, NodeId, NodeReport, NodeSpec, Service};
+use chronik_platform::host;
+use chronik_platform::host::net::TcpListener;
+use chronik_platform::host::thread;
 use chronik_ports::LimitReports;
-use chronik_ports::http::Access;
+use chronik_ports::http::{Access, serve};
 use futures::future::{join, join_all};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::broker::Broker;
 use super::cluster::{
-    Cluster, FenceTimer, KafkaPortGate, Readiness, monitor_disk_space, purge_metadata_log,
-    reconcile_replicas, run_metadata_contact, run_node_maintenance, run_preferred_leaders,
-    run_readiness, run_reassignments, run_recovery,
+    Cluster, KafkaPortGate, Readiness, ReplicaHost, SharedFenceTimer, StuckGroups,
+    monitor_disk_space, purge_metadata_log, reconcile_replicas, run_metadata_contact,
+    run_node_maintenance, run_preferred_leaders, run_readiness, run_reassignments, run_recovery,
 };
 use super::error::FatalError;
 use super::identity::{self, StoredIndex};
@@ -27,14 +31,15 @@ use super::link::Links;
 use super::metadata::MetadataApplier;
 use super::partition::{CompactionThread, NodeContext};
 use super::raft::{GroupEvents, GroupMembership, LogLoss, RaftGroups, ReplicaNodes, is_only_voter};
-use super::report::report;
+use super::report::{forward_limit_reports, report};
 use super::requests::PeerRequestRouter;
-use super::shutdown::{self, HasParent, ShutdownRequest};
+use super::shutdown::ShutdownRequest;
 use super::storage::{
     DamagedLog, KeptRecords, LogKind, Storage, StorageError, StorageOptions, VoterCheck,
     is_out_of_space,
 };
 use super::{http, planted_bugs};
+use crate::cluster::confirm_shutdown;
 
 /// How long a stopping node waits for its Raft groups, and then for its peer connections, to shut
 /// down. After that it exits anyway.
@@ -51,6 +56,8 @@ const LOG_ENDS: usize = 256;
 /// tasks.
 struct Node {
     cluster: Cluster,
+    storage: Storage,
+    events: GroupEvents,
     broker: Broker,
     leaving: watch::Sender<bool>,
     open: watch::Receiver<bool>,
@@ -67,15 +74,15 @@ struct Node {
 ///    the Raft groups, sync the storage.
 ///
 /// Fails if the node cannot start, the broker stops unexpectedly, or the disk fails.
-pub(crate) async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<(), FatalError> {
-    let has_parent = if spec.parent_pid.is_some() {
-        HasParent::Yes
-    } else {
-        HasParent::No
-    };
+pub(crate) async fn run_node(
+    spec: NodeSpec,
+    search_routes: Router,
+    mut next_request: impl AsyncFnMut() -> std::io::Result<ShutdownRequest>,
+) -> Result<(), FatalError> {
     planted_bugs::plant(&spec);
     let hold = identity::lock_data_dir(&spec).await?;
-    check_ports(&spec)?;
+    // Fail now if the Kafka port is in use. The broker binds it only when the node is ready.
+    drop(listen(Service::Kafka, spec.ports.kafka)?);
     let node = start(spec, search_routes).await?;
     let (stop, stopped) = watch::channel(false);
     let broker = node
@@ -84,30 +91,30 @@ pub(crate) async fn run_node(spec: NodeSpec, search_routes: Router) -> Result<()
         .run(node.open.clone(), node.opened.clone(), stopped);
     tokio::pin!(broker);
     let request = tokio::select! {
-        request = shutdown::wait_for_shutdown(has_parent) => {
+        request = next_request() => {
             request.map_err(|error| FatalError::io("cannot wait for signals", &error))?
         }
         error = &mut broker => return Err(FatalError::precondition(error)),
-        failed = node.cluster.storage.wait_for_failure() => return Err(disk_failed(&failed)),
-        failed = wait_for_fatal_error(&node.cluster) => return Err(disk_failed(&failed)),
+        failed = node.storage.wait_for_failure() => return Err(disk_failed(&failed)),
+        failed = wait_for_fatal_error(&node.events) => return Err(disk_failed(&failed)),
     };
     report(&NodeReport::Leaving);
     node.leaving.send_replace(true);
-    node.cluster.links.announce_shutdown();
+    node.cluster.links().announce_shutdown();
     tokio::select! {
         () = leave(&node, request, &mut broker, stop) => {}
-        () = shutdown::wait_for_forced_shutdown(has_parent, request) => tracing::warn!("received a second request to stop; exiting at once"),
+        _ = next_request() => tracing::warn!("received a second request to stop; exiting at once"),
     }
     drop(hold);
     Ok(())
 }
 
 /// Waits until the Raft core of any group fails, and returns its error.
-async fn wait_for_fatal_error(cluster: &Cluster) -> String {
-    let mut alarm = cluster.events.fatal.subscribe();
+async fn wait_for_fatal_error(events: &GroupEvents) -> String {
+    let mut alarm = events.fatal.subscribe();
     match alarm.wait_for(Option::is_some).await {
         Ok(what) => what.clone().unwrap_or_default(),
-        // Cannot happen: `cluster` holds the sender, so the channel stays open.
+        // Cannot happen: `events` holds the sender, so the channel stays open.
         Err(_) => std::future::pending().await,
     }
 }
@@ -131,12 +138,12 @@ async fn leave(
         // The broker keeps serving clients while leaderships move.
         tokio::pin!(broker);
         let transfers = hand_over(
-            &node.cluster.groups,
-            &node.cluster.links,
+            node.cluster.groups(),
+            node.cluster.links(),
             node.cluster.leaders(),
         );
         tokio::select! {
-            _ = join(transfers, node.cluster.confirm_shutdown()) => {}
+            _ = join(transfers, confirm_shutdown(&node.cluster)) => {}
             error = &mut broker => tracing::warn!(error, "the Kafka listeners closed before the node had handed over its leaderships"),
         }
         stop.send_replace(true);
@@ -144,7 +151,7 @@ async fn leave(
         drop(closed.await);
     }
     stop.send_replace(true);
-    let groups = node.cluster.groups.all();
+    let groups = node.cluster.groups().all();
     let ended = join_all(groups.iter().map(|group| group.shutdown()));
     let within = match request {
         ShutdownRequest::Graceful => SHUTDOWN_TIMEOUT,
@@ -153,54 +160,57 @@ async fn leave(
     if tokio::time::timeout(within, ended).await.is_err() {
         tracing::warn!("some replicas did not stop in time; the shutdown continues");
     }
-    let closed = tokio::time::timeout(within, node.cluster.links.close());
+    let closed = tokio::time::timeout(within, node.cluster.links().close());
     if closed.await.is_err() {
         tracing::warn!(
             "the connections to the other nodes did not close in time; the shutdown continues"
         );
     }
-    let storage = node.cluster.storage.clone();
-    let closed = tokio::task::spawn_blocking(move || storage.close()).await;
+    let storage = node.storage.clone();
+    let closed = thread::spawn_blocking(move || storage.close()).await;
     match closed {
         Ok(Ok(())) => {}
         Ok(Err(error)) => tracing::error!(%error, "cannot sync the data to disk before stopping"),
         Err(error) => tracing::error!(%error, "cannot close the data files before stopping"),
     }
-    node.cluster.tasks.close();
-}
-
-/// Fails early if the Kafka port is in use. The broker binds it only when the node is ready.
-fn check_ports(spec: &NodeSpec) -> Result<(), FatalError> {
-    match chronik_ports::bind_loopback(spec.ports.kafka) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(FatalError::precondition(error.to_string())),
-    }
 }
 
 async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError> {
-    let no_port = || FatalError::precondition(String::from("the spec has no metrics port"));
-    let metrics_port = spec.ports.metrics.ok_or_else(no_port)?;
+    let storage = open_storage(&spec).await?;
     let (log_ends_sender, log_ends) = mpsc::channel(LOG_ENDS);
     let applier = MetadataApplier::default();
     let noop_term = applier.noop_term.subscribe();
     let ticks = watch::Sender::new(0);
-    let (cluster, requests) = connect(spec, log_ends_sender, &applier, &ticks)?;
-    start_metadata_group(&cluster, applier).await?;
+    let (context, requests) = connect(&spec, log_ends_sender, &applier, &ticks)?;
+    let cluster = Cluster::new(spec, requests.groups.clone(), context.clone());
+    let replicas = replica_host(&cluster, &storage)?;
+    start_metadata_group(&replicas, applier).await?;
     requests.cluster.send_replace(Some(cluster.clone()));
-    let tasks = cluster.tasks.clone();
+
+    let tasks = replicas.tasks.clone();
+    let events = replicas.events.clone();
     let leaving = watch::Sender::new(false);
     let triggers = ElectionTriggers {
         log_ends,
         leaving: leaving.subscribe(),
-        leader_lost: cluster.events.leader_lost.subscribe(),
-        ticks: cluster.context.partition_ticks.subscribe(),
+        leader_lost: events.leader_lost.subscribe(),
+        ticks: cluster.watch_partition_ticks(),
     };
-    let gossip = cluster.context.gossip.clone();
-    let groups = cluster.groups.clone();
+    let groups = cluster.groups().clone();
     let delay = cluster.spec().settings.election_delay();
-    tasks.spawn(run_elections(gossip, groups, triggers, delay));
-    tasks.spawn(run_node_maintenance(cluster.clone(), ticks, noop_term));
-    spawn_background_work(&cluster, leaving.subscribe());
+    tasks.spawn(run_elections(context.gossip, groups, triggers, delay));
+    tasks.spawn(run_node_maintenance(
+        cluster.clone(),
+        tasks.clone(),
+        ticks,
+        noop_term,
+    ));
+    tasks.spawn(release_memory(context.ticks));
+    tasks.spawn(forward_limit_reports(LimitReports::subscribe()));
+    let fence_timer = SharedFenceTimer::start();
+    tasks.spawn(run_metadata_contact(cluster.clone(), fence_timer.clone()));
+    let stuck = spawn_replica_tasks(replicas, leaving.subscribe());
+
     let (ready, ready_seen) = watch::channel(Readiness::NotReady("the node to start".to_owned()));
     let (open, open_seen) = watch::channel(false);
     let (opened, opened_seen) = watch::channel(false);
@@ -208,28 +218,25 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
         open,
         opened: opened_seen,
     };
-    tasks.spawn(run_readiness(cluster.clone(), gate, ready));
-    let broker = Broker::new(cluster.clone());
+    tasks.spawn(run_readiness(cluster.clone(), stuck.clone(), gate, ready));
+    let broker = Broker::new(cluster.clone(), storage.clone(), fence_timer);
     requests.broker.send_replace(Some(broker.clone()));
     let status = http::StatusSources {
         cluster: cluster.clone(),
+        storage: storage.clone(),
+        events: events.clone(),
+        stuck,
         broker: Arc::clone(broker.stats()),
         ready: ready_seen,
         leaving: leaving.subscribe(),
         started: Instant::now(),
     };
-    serve(
-        metrics_port,
-        &tasks,
-        http::router(status),
-        Access::default(),
-    )?;
-    if let Some(port) = cluster.spec().ports.search {
-        serve(port, &tasks, search_routes, search_access(cluster.spec()))?;
-    }
+    serve_http(status, search_routes, &tasks)?;
     report(&NodeReport::Bound);
     Ok(Node {
         cluster,
+        storage,
+        events,
         broker,
         leaving,
         open: open_seen,
@@ -237,44 +244,64 @@ async fn start(spec: NodeSpec, search_routes: Router) -> Result<Node, FatalError
     })
 }
 
-fn spawn_background_work(cluster: &Cluster, leaving: watch::Receiver<bool>) {
-    let tasks = &cluster.tasks;
-    tasks.spawn(crate::report::forward_limit_reports(
-        LimitReports::subscribe(),
+/// Starts the tasks that start, recover and move replicas. Returns what the recovery publishes.
+fn spawn_replica_tasks(
+    replicas: ReplicaHost,
+    leaving: watch::Receiver<bool>,
+) -> watch::Receiver<StuckGroups> {
+    let tasks = replicas.tasks.clone();
+    let cluster = replicas.cluster.clone();
+    let (stuck, stuck_seen) = watch::channel(StuckGroups::new());
+    tasks.spawn(run_recovery(
+        cluster.clone(),
+        replicas.disk_loss.clone(),
+        stuck,
     ));
-    tasks.spawn(run_recovery(cluster.clone()));
-    tasks.spawn(reconcile_replicas(cluster.clone()));
+    tasks.spawn(monitor_disk_space(
+        cluster.clone(),
+        replicas.storage.clone(),
+    ));
+    tasks.spawn(reconcile_replicas(replicas));
     tasks.spawn(purge_metadata_log(cluster.clone()));
-    tasks.spawn(release_memory(cluster.context.ticks.clone()));
-    tasks.spawn(monitor_disk_space(cluster.clone()));
-    tasks.spawn(run_metadata_contact(cluster.clone()));
     tasks.spawn(run_reassignments(cluster.clone()));
-    tasks.spawn(run_preferred_leaders(cluster.clone(), leaving));
+    tasks.spawn(run_preferred_leaders(cluster, leaving));
+    stuck_seen
+}
+
+fn serve_http(
+    status: http::StatusSources,
+    search_routes: Router,
+    tasks: &TaskTracker,
+) -> Result<(), FatalError> {
+    let spec = status.cluster.spec();
+    let no_port = || FatalError::precondition(String::from("the spec has no metrics port"));
+    let metrics = listen(Service::Metrics, spec.ports.metrics.ok_or_else(no_port)?)?;
+    if let Some(port) = spec.ports.search {
+        let search = listen(Service::Search, port)?;
+        tasks.spawn(serve(search, search_routes, search_access(spec)));
+    }
+    tasks.spawn(serve(metrics, http::router(status), Access::default()));
+    Ok(())
 }
 
 async fn release_memory(mut ticks: watch::Receiver<u64>) {
     while ticks.changed().await.is_ok() {
         // This fails only while the runtime shuts down.
-        drop(tokio::task::spawn_blocking(chronik_platform::release_unused_memory).await);
+        drop(thread::spawn_blocking(chronik_platform::release_unused_memory).await);
     }
 }
 
-/// Opens the storage and connects to the peers.
+/// Connects to the peers.
 fn connect(
-    spec: NodeSpec,
+    spec: &NodeSpec,
     log_ends: mpsc::Sender<(NodeId, LogEnds)>,
     metadata: &MetadataApplier,
     ticks: &watch::Sender<u64>,
-) -> Result<(Cluster, Arc<PeerRequestRouter>), FatalError> {
-    let boot = BootId(rand::random());
-    let stored_index = |name| StoredIndex::read(&spec.data_dir, name, spec.settings.sync_mode());
-    let disk_loss = stored_index(identity::DISK_LOSS)?;
-    let last_move = stored_index(identity::LAST_MOVE)?;
-    let storage = open_storage(&spec)?;
-    let groups = RaftGroups::default();
+) -> Result<(NodeContext, Arc<PeerRequestRouter>), FatalError> {
+    let boot = BootId(host::random());
     let leaders = LeaderTable::default();
     let requests = Arc::new(PeerRequestRouter {
-        groups: groups.clone(),
+        groups: RaftGroups::default(),
         gossip: GossipReceiver {
             leaders: leaders.clone(),
             log_ends,
@@ -282,64 +309,61 @@ fn connect(
         cluster: watch::Sender::new(None),
         broker: watch::Sender::new(None),
     });
-    let links = Links::start(&spec, boot, Arc::<PeerRequestRouter>::clone(&requests))
+    let links = Links::start(spec, boot, Arc::<PeerRequestRouter>::clone(&requests))
         .map_err(|error| FatalError::io("cannot bind the peer port", &error))?;
-    let cluster = Cluster {
-        boot,
-        storage,
-        groups,
-        events: GroupEvents::default(),
-        context: NodeContext {
-            gossip: GossipSender {
-                me: spec.node,
-                boot,
-                leaders: leaders.clone(),
-                links: links.clone(),
-            },
-            leaders,
-            peers: links.peers(),
-            ticks: ticks.subscribe(),
-            partition_ticks: watch::Sender::new(0),
-            images: metadata.image.subscribe(),
-            is_metadata_current: watch::Sender::new(false),
-            settings: Arc::new(spec.settings.clone()),
-            compaction: CompactionThread::start(),
+    let context = NodeContext {
+        peers: links.peers(),
+        gossip: GossipSender {
+            me: spec.node,
+            boot,
+            leaders: leaders.clone(),
+            links,
         },
-        links,
-        tasks: TaskTracker::new(),
-        disk_loss,
-        last_move,
-        last_added: stored_index(identity::LAST_ADDED)?,
-        partitions: Arc::default(),
-        producer_ids: Arc::default(),
-        stuck: Arc::default(),
-        initializer_queue: Arc::default(),
-        acl_lease_end: Arc::default(),
-        fence_timer: Arc::new(FenceTimer::new(std::time::Instant::now()).into()),
-        spec: Arc::new(spec),
+        leaders,
+        ticks: ticks.subscribe(),
+        partition_ticks: watch::Sender::new(0),
+        images: metadata.image.subscribe(),
+        is_metadata_current: watch::Sender::new(false),
+        settings: Arc::new(spec.settings.clone()),
+        compaction: CompactionThread::start(),
     };
-    Ok((cluster, requests))
+    Ok((context, requests))
+}
+
+fn replica_host(cluster: &Cluster, storage: &Storage) -> Result<ReplicaHost, FatalError> {
+    let spec = cluster.spec();
+    let stored_index = |name| StoredIndex::read(&spec.data_dir, name, spec.settings.sync_mode());
+    Ok(ReplicaHost {
+        cluster: cluster.clone(),
+        storage: storage.clone(),
+        events: GroupEvents::default(),
+        tasks: TaskTracker::new(),
+        disk_loss: stored_index(identity::DISK_LOSS)?,
+        last_move: stored_index(identity::LAST_MOVE)?,
+        last_added: stored_index(identity::LAST_ADDED)?,
+    })
 }
 
 async fn start_metadata_group(
-    cluster: &Cluster,
+    replicas: &ReplicaHost,
     applier: MetadataApplier,
 ) -> Result<(), FatalError> {
-    let log = cluster
+    let log = replicas
         .storage
         .open_log(GroupId::METADATA, LogKind::Opaque)
         .map_err(|error| storage_failed(&error))?;
     planted_bugs::record_startup_index(log.state().last.map(|last| last.index));
+    let spec = replicas.cluster.spec();
     let members = GroupMembership {
-        me: MemberId::new(cluster.spec.node, 0),
-        nodes: ReplicaNodes::fixed(cluster.spec.node_ids()),
+        me: MemberId::new(spec.node, 0),
+        nodes: ReplicaNodes::fixed(spec.node_ids()),
         log_loss: LogLoss::of_metadata(log.state().vote),
     };
-    let group = cluster
+    let group = replicas
         .start_group(GroupId::METADATA, members, log, Box::new(applier))
         .await
         .map_err(|error| FatalError::io("cannot start the replica of the metadata log", &error))?;
-    cluster.groups.insert(group);
+    replicas.cluster.groups().insert(group);
     Ok(())
 }
 
@@ -348,14 +372,12 @@ fn search_access(spec: &NodeSpec) -> Access {
     Access::for_records(&spec.security, Arc::new(passwords))
 }
 
-fn serve(port: u16, tasks: &TaskTracker, routes: Router, access: Access) -> Result<(), FatalError> {
-    let listeners = chronik_ports::bind_loopback(port)
-        .map_err(|error| FatalError::precondition(error.to_string()))?;
-    tasks.spawn(chronik_ports::http::serve(listeners, routes, access));
-    Ok(())
+fn listen(service: Service, port: u16) -> Result<Vec<TcpListener>, FatalError> {
+    chronik_ports::bind_for_node(service, port)
+        .map_err(|error| FatalError::precondition(error.to_string()))
 }
 
-fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
+async fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
     let options = StorageOptions {
         sync: spec.settings.sync_mode(),
         wal_bytes: spec.settings.wal_bytes(),
@@ -365,8 +387,10 @@ fn open_storage(spec: &NodeSpec) -> Result<Storage, FatalError> {
             is_only_voter,
         }),
     };
-    let (storage, damage) =
-        Storage::open(&spec.data_dir, options).map_err(|error| storage_failed(&error))?;
+    let directory = spec.data_dir.clone();
+    let opened = thread::spawn_blocking(move || Storage::open(&directory, options)).await;
+    let opened = opened.expect("a panic has ended the process");
+    let (storage, damage) = opened.map_err(|error| storage_failed(&error))?;
     for DamagedLog { group, what, kept } in &damage {
         tracing::error!(partition = %group, what, kept_records = ?kept, "found a damaged log");
         // The metadata is not loaded yet, so the topic's name is unknown.

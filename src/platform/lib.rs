@@ -1,4 +1,5 @@
 //! The machine: everything that differs between operating systems, the allocator, and measurements of processes and disks.
+//! [`host`] is the part that the simulation replaces.
 //!
 //! This crate uses no other crate of the workspace.
 //!
@@ -15,6 +16,7 @@
 )]
 mod system;
 
+pub mod host;
 mod process;
 pub mod sync_time;
 

@@ -22,6 +22,7 @@ mod holder;
 pub mod http;
 mod lease;
 mod limit_reports;
+mod listener;
 mod locks;
 mod loopback;
 pub mod panics;
@@ -34,8 +35,7 @@ pub use acquire::{AcquiredPorts, PlanPolicy, acquire};
 pub use holder::{PortHolder, holder_of};
 pub use lease::{LeaseError, PortLease, PortTaken, find_taken, lease};
 pub use limit_reports::{LimitReports, report_limit};
+pub use listener::{ACCEPT_PAUSE, Listener, accept, bind_for_node};
 pub use locks::{LockError, PortLocks, create_private_dir};
-pub use loopback::{
-    ACCEPT_PAUSE, BindError, Family, accept, bind_address, bind_listener, bind_loopback, families,
-};
+pub use loopback::{BindError, Family, bind_address, bind_listener, bind_loopback, families};
 pub use plan::{PAGE_OFFSET, PortLayout, RegistryPort, SearchPortUse, base_port, plan};

@@ -3,20 +3,23 @@
 //! The channel belongs to the process, as a logger does. Most limits are checked deep inside a server.
 
 use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use chronik_model::Limit;
+use chronik_platform::host::ProcessLocal;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::broadcast::{Receiver, Sender};
+use tokio::time::Instant;
 
 /// The least time between two reports of one limit. A client may retry thousands of times a second.
 const REPORT_PAUSE: Duration = Duration::from_secs(10);
 /// More than there are kinds of limit.
 const CAPACITY: usize = 32;
 
-static REPORTS: LazyLock<Sender<Limit>> = LazyLock::new(|| Sender::new(CAPACITY));
-static REPORTED_AT: Mutex<BTreeMap<Limit, Instant>> = Mutex::new(BTreeMap::new());
+static REPORTS: ProcessLocal<Sender<Limit>> = ProcessLocal::new(|| Sender::new(CAPACITY));
+static REPORTED_AT: ProcessLocal<Mutex<BTreeMap<Limit, Instant>>> =
+    ProcessLocal::new(Mutex::default);
 
 /// Reports that `limit` has refused something. Does no I/O.
 pub fn report_limit(limit: Limit) {

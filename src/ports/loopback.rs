@@ -1,24 +1,17 @@
-//! Loopback sockets: checks and reserves ports, and creates the listeners of a node.
+//! Loopback sockets: checks and reserves ports, and creates listeners.
 //!
 //! Only 127.0.0.1 and `[::1]` are bound, unless the user asks for a listener for containers.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::task::Poll;
-use std::time::Duration;
 
-use chronik_model::{Limit, Service};
+use chronik_model::Service;
 use chronik_platform::HOLDS_PORTS;
 use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, TcpStream};
-
-use crate::peers::is_served;
-use crate::report_limit;
+use tokio::net::TcpListener;
 
 /// Maximum number of connections that wait in the kernel until the node accepts them.
 const BACKLOG: i32 = 1024;
-/// Pause after a failed accept, for example when no file descriptor is free.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -84,7 +77,7 @@ pub(crate) fn families_of(service: Service, available: &[Family]) -> &[Family] {
     }
 }
 
-/// Binds a node's TCP listener to `port` on the loopback address. Fails unless the port is free, or reserved by a
+/// Binds a TCP listener to `port` on the loopback address. Fails unless the port is free, or reserved by a
 /// supervisor that runs as the same user. Must be called within a tokio runtime.
 pub fn bind_listener(port: u16, family: Family) -> Result<TcpListener, BindError> {
     bind_address(family.address(port))
@@ -103,7 +96,7 @@ pub fn bind_address(address: SocketAddr) -> Result<TcpListener, BindError> {
         .map_err(|source| BindError { address, source })
 }
 
-/// Binds a node's listeners on 127.0.0.1 and, if the host has it, `[::1]`, on the same port.
+/// Binds listeners on 127.0.0.1 and, if the host has it, `[::1]`, on the same port.
 ///
 /// With port 0, each family gets a different port. Must be called within a tokio runtime. Fails if the port
 /// is taken.
@@ -186,37 +179,4 @@ fn socket(family: Family) -> io::Result<Socket> {
         socket.set_only_v6(true)?;
     }
     Ok(socket)
-}
-
-/// Accepts the next connection on any of `listeners`, and returns it with the peer's address. After an error, such as a
-/// lack of file descriptors, pauses and retries. It is safe to cancel this call and repeat it, which skips the pause.
-///
-/// Resets the connections of other machines, unless the listener is bound to 0.0.0.0. So every listener for containers must
-/// accept its connections with this function.
-pub async fn accept(listeners: &[TcpListener]) -> (TcpStream, SocketAddr) {
-    loop {
-        let accepted = std::future::poll_fn(|cx| {
-            listeners
-                .iter()
-                .map(|listener| {
-                    listener
-                        .poll_accept(cx)
-                        .map_ok(|connection| (listener, connection))
-                })
-                .find(Poll::is_ready)
-                .unwrap_or(Poll::Pending)
-        });
-        match accepted.await {
-            Ok((listener, (stream, peer))) if is_served(listener, peer) => return (stream, peer),
-            // This fails only if the connection has ended already.
-            Ok((_, (refused, _))) => drop(refused.set_zero_linger()),
-            Err(error) => {
-                if error.raw_os_error() == Some(nix::libc::EMFILE) {
-                    report_limit(Limit::OpenFiles(chronik_platform::open_file_limit()));
-                }
-                tracing::warn!(%error, "cannot accept a connection; will retry");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
 }

@@ -46,7 +46,7 @@ pub fn contain_async<F: Future>(work: F) -> impl Future<Output = Option<F::Outpu
 pub async fn contain_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Option<T> {
-    let ended = tokio::task::spawn_blocking(|| contain(work)).await;
+    let ended = chronik_platform::host::thread::spawn_blocking(|| contain(work)).await;
     ended.ok()?.ok()
 }
 

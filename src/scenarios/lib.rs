@@ -16,4 +16,4 @@ pub mod workload;
 
 pub use chronik_model::Invariant;
 pub use error::ScenarioError;
-pub use nemesis::FaultCommands;
+pub use nemesis::{FaultCommands, SimulatedCluster};

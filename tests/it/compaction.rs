@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::time::Instant;
 
 use chronik_client::admin::{Admin, BrokerAddresses, NewTopic, OffsetSpec, topic_name};
 use chronik_client::consumer::{Position, fetch};
@@ -16,6 +15,7 @@ use chronik_model::NodeId;
 use chronik_protocol::records::{BatchBuilder, Record};
 use kafka_protocol::messages::ListOffsetsRequest;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use tokio::time::Instant;
 
 use crate::support::cluster::{Cluster, Data, NODES, SOON, others};
 use crate::support::output::print_line;

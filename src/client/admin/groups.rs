@@ -1,5 +1,6 @@
 //! Requests about a consumer group. Each fails unless the broker is the group's coordinator.
 
+use chronik_platform::host;
 use chronik_protocol::assign::{MemberAssignment, decode_assignment};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
@@ -11,7 +12,6 @@ use kafka_protocol::messages::{
     DescribeGroupsRequest, LeaveGroupRequest, OffsetDeleteRequest, OffsetFetchRequest,
 };
 use serde::Serialize;
-use uuid::Uuid;
 
 use super::offsets::group_id;
 use super::{Admin, topic_name};
@@ -151,7 +151,7 @@ impl Admin {
         }
         let member = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(group_id(group))
-            .with_member_id(Uuid::new_v4().to_string().into());
+            .with_member_id(host::random_uuid().to_string().into());
         let join = member
             .clone()
             .with_rebalance_timeout_ms(REBALANCE_TIMEOUT_MS)

@@ -1,9 +1,10 @@
 //! Counts the records and bytes of all topics, with three requests to each broker.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_platform::host::HashMap;
 use futures::future::join_all;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{DescribeLogDirsRequest, ListOffsetsRequest};
@@ -116,7 +117,7 @@ async fn list_offsets(
     admin: &Admin,
     request: ListOffsetsRequest,
 ) -> Result<PartitionNumbers, ClientError> {
-    let mut offsets = PartitionNumbers::new();
+    let mut offsets = PartitionNumbers::default();
     for topic in admin.call(request).await?.topics {
         for partition in topic
             .partitions
@@ -135,7 +136,7 @@ async fn list_offsets(
 async fn replica_bytes(admin: &Admin) -> Result<PartitionNumbers, ClientError> {
     let all_topics = DescribeLogDirsRequest::default().with_topics(None);
     let directories = admin.call(all_topics).await?.results;
-    let mut bytes = PartitionNumbers::new();
+    let mut bytes = PartitionNumbers::default();
     for topic in directories.iter().flat_map(|directory| &directory.topics) {
         for partition in &topic.partitions {
             bytes.insert(

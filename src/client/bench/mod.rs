@@ -6,13 +6,13 @@
 //! The first record for each partition is not measured, because it includes the time to connect.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use chronik_platform::sync_time;
+use chronik_platform::{host, sync_time};
 use futures::future::LocalBoxFuture;
 use hdrhistogram::Histogram;
 use rand::Rng;
-use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::admin::NewTopic;
 use crate::bootstrap::{self, BootstrapError};
@@ -110,7 +110,7 @@ impl Bench {
     pub async fn prepare(plan: BenchPlan) -> Result<Self, BenchError> {
         let load_average = chronik_platform::load_average();
         let sync_times = measure_disk(plan.disk.clone()).await;
-        let topic = format!("chronik-bench-{:08x}", rand::rng().next_u32());
+        let topic = format!("chronik-bench-{:08x}", host::rng().next_u32());
         create(&plan, &topic).await?;
         bootstrap::wait_for_topic(&plan.bootstrap, &topic).await;
         let mut settings = ProducerSettings::new(plan.bootstrap.clone(), topic.clone());
@@ -196,10 +196,8 @@ impl Bench {
 
 /// Returns no samples if the disk cannot be measured.
 async fn measure_disk(dir: PathBuf) -> Vec<Duration> {
-    let mut task = JoinSet::new();
-    task.spawn_blocking(move || sync_time::sync_times(&dir));
-    match task.join_next().await {
-        Some(Ok(Ok(times))) => times,
+    match host::thread::spawn_blocking(move || sync_time::sync_times(&dir)).await {
+        Ok(Ok(times)) => times,
         _ => Vec::new(),
     }
 }
@@ -236,7 +234,7 @@ struct Load {
 impl Load {
     fn new(plan: &BenchPlan) -> Self {
         let mut value = vec![0; plan.size];
-        rand::rng().fill_bytes(&mut value);
+        host::rng().fill_bytes(&mut value);
         Self { value, next: 0 }
     }
 

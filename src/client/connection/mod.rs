@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::security::{OWN_MECHANISM, Secret};
+use chronik_platform::host::net::TcpStream;
 use chronik_protocol::frame;
 use futures::TryFutureExt;
 use kafka_protocol::messages::{
@@ -29,7 +30,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 

@@ -12,7 +12,7 @@ mod settings;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::NodeId;
 use chronik_protocol::records::{BatchHeader, Record};
@@ -23,6 +23,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 pub use isolation::{AbortedBatches, Isolation};
 pub use settings::{ConsumerSettings, End, Partitions, Start};
+use tokio::time::Instant;
 
 use super::admin::{self, ClusterView};
 use super::bootstrap::{self, BootstrapError};

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::time::Instant;
 
 use chronik_model::NodeId;
+use tokio::time::Instant;
 
 use super::{ConsumeError, Consumer, End, RETRY_PAUSE, Reader, Start, TIMEOUT};
 use crate::BrokerAddress;

@@ -1,10 +1,12 @@
 //! A batch of one partition. It is open while records are added. When it is sealed, its bytes are
 //! final; it is kept for retries until it is acked or given up.
 
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
+use chronik_platform::host;
 use chronik_protocol::records::{BatchBuilder, BatchHeader, Header, Record, records};
+use tokio::time::Instant;
 
 use super::event::ScheduledRecords;
 use crate::admin::ProducerIdentity;
@@ -197,6 +199,6 @@ fn due_part(due: &[ScheduledRecords], mut skip: u32, mut take: u32) -> Vec<Sched
 
 /// The current time in milliseconds since 1970, as in record timestamps.
 pub fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
+    let since = host::wall_clock().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_millis() as i64)
 }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::NodeId;
+use tokio::time::Instant;
 
 use crate::BrokerAddress;
 use crate::admin::ClusterView;

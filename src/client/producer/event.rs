@@ -1,9 +1,9 @@
 //! The events of a producer, such as the result of each attempt to send a batch.
 
 use std::fmt;
-use std::time::Instant;
 
 use chronik_model::NodeId;
+use tokio::time::Instant;
 
 use crate::error::{CallError, ClientError, ErrorCode};
 

@@ -1,11 +1,11 @@
 //! Handles the responses to a producer's requests, and requests without a response.
 
 use std::net::SocketAddr;
-use std::time::Instant;
 
 use chronik_model::NodeId;
 use kafka_protocol::messages::ProduceResponse;
 use kafka_protocol::messages::produce_response::PartitionProduceResponse;
+use tokio::time::Instant;
 
 use super::Producer;
 use super::batch::SealedBatch;

@@ -25,7 +25,7 @@ mod work;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub use batch::{NewRecord, now_ms};
 use brokers::Brokers;
@@ -36,6 +36,7 @@ use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use partition_queue::{Leader, PartitionQueue};
 pub use settings::{Acks, Idempotence, ProducerSettings};
+use tokio::time::Instant;
 pub use work::produce_request;
 use work::{BatchRef, PendingWork, WorkOutcome};
 

@@ -5,12 +5,13 @@
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::NodeId;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
+use tokio::time::Instant;
 
 use super::settings::Acks;
 use crate::BrokerAddress;
@@ -131,7 +132,7 @@ pub(super) fn refresh_metadata(
 ) -> PendingWork {
     let timeout = ASK_TIMEOUT + TIMEOUT_PER_PARTITION * partitions as u32;
     Box::pin(async move {
-        tokio::time::sleep_until(send_at.into()).await;
+        tokio::time::sleep_until(send_at).await;
         let view = admin::metadata(&addr, Some(&[&topic]), timeout).await;
         WorkOutcome::Refreshed {
             addr: addr.socket,
@@ -144,7 +145,7 @@ pub(super) fn refresh_metadata(
 /// yields the id or the request's error.
 pub(super) fn request_producer_id(addr: BrokerAddress, start_at: Instant) -> PendingWork {
     Box::pin(async move {
-        tokio::time::sleep_until(start_at.into()).await;
+        tokio::time::sleep_until(start_at).await;
         let identity = init_producer_id(&addr, ASK_TIMEOUT).await;
         WorkOutcome::Identified {
             addr: addr.socket,

@@ -11,8 +11,10 @@ use bytes::Bytes;
 use chronik_client::relay_header::RelayHeader;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::acl::Principal;
-use chronik_model::security::{Mechanism, OWN_MECHANISM, Secret, Security};
+use chronik_model::security::{Mechanism, OWN_MECHANISM, Security};
 use chronik_model::{MissingFeature, Refusal};
+use chronik_platform::host;
+use chronik_platform::host::net::TcpStream;
 use chronik_protocol::frame::{self, FrameError, RequestHead};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
@@ -20,7 +22,6 @@ use kafka_protocol::messages::{
     SaslHandshakeResponse,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use super::connection::CloseReason;
 use super::handlers::{HandlerContext, api_versions};
@@ -258,7 +259,7 @@ impl SaslExchange<'_, '_> {
             return Ok(None);
         };
         session.principal = Principal::user(&first.user);
-        let challenge = first.challenge(credential, &Secret::random().0);
+        let challenge = first.challenge(credential, &host::random_uuid().simple().to_string());
         self.send_token(challenge.message.clone().into()).await?;
         let last = self.read_token().await?;
         Ok(challenge.verify(mechanism, &last).map(String::into_bytes))

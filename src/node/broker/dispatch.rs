@@ -1,13 +1,13 @@
 //! Decodes each frame, applies the ACLs, calls the handler of its API, and encodes the response.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_client::tls::{Stream, Transport};
 use chronik_model::Refusal;
+use chronik_platform::host::HashMap;
+use chronik_platform::host::net::TcpStream;
 use chronik_protocol::api::supported_api;
 use chronik_protocol::frame::{self, FrameError, Request, RequestHead};
 use futures::FutureExt;
@@ -15,7 +15,7 @@ use futures::future::{BoxFuture, ready};
 use kafka_protocol::messages::{
     ApiKey, FetchRequest, ProduceRequest, ProduceResponse, RequestKind, ResponseKind,
 };
-use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use super::append_order::AppendOrder;
 use super::authentication;
@@ -199,7 +199,7 @@ impl RequestTask {
         if self.requester.is_none() || !needs_acls(head.api_key) {
             return Some(Decision::allow());
         }
-        let is_current = self.context.cluster.confirm_acls().await;
+        let is_current = self.context.acl_lease.renew().await;
         is_current.then(|| self.apply_acls(head, request))
     }
 
@@ -259,7 +259,7 @@ impl RequestTask {
     ) -> BoxFuture<'static, Reply> {
         let version = head.api_version;
         let needs_codec = produce::needs_codec(&self.context, &body);
-        let has_current_acls = self.requester.is_none() || self.context.cluster.has_acl_lease();
+        let has_current_acls = self.requester.is_none() || self.context.acl_lease.is_valid();
         if body.transactional_id.is_none() && !needs_codec && has_current_acls && order.is_idle() {
             let amendment = match self.apply_acls(head, &mut body) {
                 Decision::Allow(amendment) => amendment,
@@ -268,7 +268,7 @@ impl RequestTask {
                 }
             };
             let checked = produce::validate(&self.context, version, body);
-            let started = produce::start(&self.context, client_id, checked, HashMap::new());
+            let started = produce::start(&self.context, client_id, checked, HashMap::default());
             return self.finish_produce(head, started, amendment).boxed();
         }
         let client_id = client_id.map(str::to_owned);

@@ -29,9 +29,11 @@ mod stats;
 
 use std::sync::{Arc, Mutex};
 
+use chronik_model::Service;
+use chronik_platform::host;
+use chronik_platform::host::net::TcpListener;
 pub(crate) use stats::{BrokerStats, Counter};
-use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::connection::ConnectionContext;
@@ -40,13 +42,18 @@ use self::handlers::HandlerContext;
 use self::handlers::fetch::FetchSessions;
 use self::limits::{Limits, MemoryBudget};
 use self::setup_gate::SetupGate;
-use super::cluster::Cluster;
+use super::cluster::{AclLease, Cluster, SharedFenceTimer};
 use super::consumer_groups::GroupCoordinators;
+use super::storage::Storage;
 use super::transactions::TransactionCoordinators;
+
+/// The most Produce requests whose records are decompressed at the same time.
+const MAX_DECOMPRESSIONS: usize = 2;
 
 #[derive(Clone)]
 pub(crate) struct Broker {
     cluster: Cluster,
+    storage: Storage,
     groups: GroupCoordinators,
     transactions: TransactionCoordinators,
     stats: Arc<BrokerStats>,
@@ -54,11 +61,12 @@ pub(crate) struct Broker {
 
 impl Broker {
     /// Creates the broker and its coordinators. The Kafka port stays closed until [`Broker::run`] opens it.
-    pub(crate) fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster, storage: Storage, fence_timer: SharedFenceTimer) -> Self {
         Self {
             groups: GroupCoordinators::new(cluster.clone()),
-            transactions: TransactionCoordinators::new(cluster.clone()),
+            transactions: TransactionCoordinators::new(cluster.clone(), fence_timer),
             cluster,
+            storage,
             stats: Arc::default(),
         }
     }
@@ -87,7 +95,7 @@ impl Broker {
                     .map(drop)
             };
             match shutdown.run_until_cancelled(opening).await {
-                Some(Ok(())) => match chronik_ports::bind_loopback(port) {
+                Some(Ok(())) => match chronik_ports::bind_for_node(Service::Kafka, port) {
                     Ok(listeners) => {
                         is_open.send_replace(true);
                         self.serve(listeners, shutdown.clone()).await
@@ -117,11 +125,15 @@ impl Broker {
         let limits = Limits::new(&self.cluster.spec().settings);
         let context = HandlerContext {
             cluster: self.cluster.clone(),
+            storage: self.storage.clone(),
+            acl_lease: Arc::new(AclLease::new(self.cluster.clone())),
+            producer_ids: self.transactions.producer_ids.clone(),
             transactions: self.transactions.clone(),
             stats: Arc::clone(&self.stats),
             refusals: Arc::default(),
             outgoing: MemoryBudget::new(limits.budget_bytes),
-            fetch_sessions: Arc::new(Mutex::new(FetchSessions::new(rand::random()))),
+            decompressions: Arc::new(Semaphore::new(MAX_DECOMPRESSIONS)),
+            fetch_sessions: Arc::new(Mutex::new(FetchSessions::new(host::random()))),
             shutdown: shutdown.clone(),
         };
         let gate = SetupGate::new(self.cluster.clone(), &limits);

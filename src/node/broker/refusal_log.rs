@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{NodeReport, Refusal};
+use tokio::time::Instant;
 
 use crate::report::report;
 

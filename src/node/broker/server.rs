@@ -1,15 +1,15 @@
 //! Accepts connections on several listeners, up to a limit, and serves each in its own task.
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_platform::host::HashMap;
+use chronik_platform::host::net::{TcpListener, TcpStream};
 use chronik_ports::panics::contain_async;
 use futures::FutureExt;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tracing::{debug, info};
 
 use super::connection::{self, CloseReason, ConnectionContext, FrameHandler};

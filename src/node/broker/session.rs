@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::{Mutex, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::NodeSpec;
 use chronik_model::acl::{AclClient, Principal};
 use kafka_protocol::messages::RequestKind;
+use tokio::time::Instant;
 
 use super::passwords;
 use crate::cluster::Cluster;

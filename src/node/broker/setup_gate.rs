@@ -5,15 +5,15 @@
 
 use std::time::Duration;
 
+use chronik_platform::host::net::TcpStream;
 use subtle::ConstantTimeEq;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use super::connection::CloseReason;
 use super::limits::Limits;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_set_up, wait_until_set_up};
 
 /// Most clients give up after this time. The node does not read a waiting connection, so it needs a timeout to close it.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -46,13 +46,13 @@ impl SetupGate {
             socket.read_exact(&mut first_bytes).await?;
             return Ok(());
         }
-        if self.cluster.is_set_up() {
+        if is_set_up(&self.cluster) {
             return Ok(());
         }
         let _slot = self.waiting_slots.try_acquire().map_err(|_none_left| {
             CloseReason::Rejected("too many clients wait for the setup of the project".into())
         })?;
-        timeout(WAIT_TIMEOUT, self.cluster.wait_until_set_up())
+        timeout(WAIT_TIMEOUT, wait_until_set_up(&self.cluster))
             .await
             .map_err(|_elapsed| CloseReason::Late("the setup of the project is not complete"))
     }

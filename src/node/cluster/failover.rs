@@ -17,71 +17,73 @@ use crate::raft::ReplicaNodes;
 /// If a leader's last ping is older than this and it has no successor, a short wait will not bring one.
 const RECENT_FAILURE: Duration = Duration::from_secs(1);
 
-impl Cluster {
-    /// Returns when none of `partitions` is about to get a new leader after a failure. Takes one round trip in a healthy
-    /// cluster, and at most [`defaults::LEADER_PROBE_TIMEOUT`] plus [`defaults::FAILOVER_WAIT_TIMEOUT`].
-    pub(crate) async fn wait_for_failover(&self, partitions: &[GroupId]) {
-        if !self.spec.settings.election_delay().is_zero() {
-            return;
-        }
-        self.probe_leaders(partitions).await;
-        let mut peers = self.links.peers();
-        let mut leaders = self.watch_leaders();
-        let elected = async {
-            for partition in partitions {
-                while self.is_failing_over(*partition) {
-                    tokio::select! {
-                        Ok(()) = peers.changed() => {}
-                        Ok(()) = leaders.changed() => {}
-                        else => return,
-                    }
+/// Returns when none of `partitions` is about to get a new leader after a failure. Takes one round trip in a healthy
+/// cluster, and at most [`defaults::LEADER_PROBE_TIMEOUT`] plus [`defaults::FAILOVER_WAIT_TIMEOUT`].
+pub(crate) async fn wait_for_failover(cluster: &Cluster, partitions: &[GroupId]) {
+    if !cluster.spec.settings.election_delay().is_zero() {
+        return;
+    }
+    probe_leaders(cluster, partitions).await;
+    let mut peers = cluster.links.peers();
+    let mut leaders = cluster.watch_leaders();
+    let elected = async {
+        for partition in partitions {
+            while is_failing_over(cluster, *partition) {
+                tokio::select! {
+                    Ok(()) = peers.changed() => {}
+                    Ok(()) = leaders.changed() => {}
+                    else => return,
                 }
             }
-        };
-        let _elected_or_late = tokio::time::timeout(defaults::FAILOVER_WAIT_TIMEOUT, elected).await;
-    }
+        }
+    };
+    let _elected_or_late = tokio::time::timeout(defaults::FAILOVER_WAIT_TIMEOUT, elected).await;
+}
 
-    /// Returns when the peers that are up know that this node shuts down, or after [`defaults::DEAD_AFTER`]. Otherwise they
-    /// would keep listing it as a failed broker.
-    pub(crate) async fn confirm_shutdown(&self) {
-        let peers = self.context.peers.borrow().clone();
-        let reached = peers
-            .peers
-            .keys()
-            .filter(|peer| peers.reaches(self.spec.node, **peer));
-        join_all(reached.map(|peer| self.links.ask(*peer, &Leaving, defaults::DEAD_AFTER))).await;
-    }
+/// Returns when the peers that are up know that this node shuts down, or after [`defaults::DEAD_AFTER`]. Otherwise they
+/// would keep listing it as a failed broker.
+pub(crate) async fn confirm_shutdown(cluster: &Cluster) {
+    let peers = cluster.context.peers.borrow().clone();
+    let reached = peers
+        .peers
+        .keys()
+        .filter(|peer| peers.reaches(cluster.spec.node, **peer));
+    join_all(reached.map(|peer| cluster.links.ask(*peer, &Leaving, defaults::DEAD_AFTER))).await;
+}
 
-    /// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its
-    /// connection, which the peer table then shows.
-    async fn probe_leaders(&self, partitions: &[GroupId]) {
-        let peers: BTreeSet<NodeId> = partitions
-            .iter()
-            .filter_map(|partition| self.leadership(*partition).leader)
-            .filter(|leader| *leader != self.spec.node)
-            .collect();
-        join_all(
-            peers
-                .into_iter()
-                .map(|peer| self.links.ask(peer, &Probe, defaults::LEADER_PROBE_TIMEOUT)),
-        )
-        .await;
-    }
+/// The client may have noticed a kill before this node. The probe of a killed leader ends with the loss of its
+/// connection, which the peer table then shows.
+async fn probe_leaders(cluster: &Cluster, partitions: &[GroupId]) {
+    let peers: BTreeSet<NodeId> = partitions
+        .iter()
+        .filter_map(|partition| cluster.leadership(*partition).leader)
+        .filter(|leader| *leader != cluster.spec.node)
+        .collect();
+    join_all(peers.into_iter().map(|peer| {
+        cluster
+            .links
+            .ask(peer, &Probe, defaults::LEADER_PROBE_TIMEOUT)
+    }))
+    .await;
+}
 
-    /// Whether the leader has just failed, and enough voters are left to elect another one.
-    fn is_failing_over(&self, partition: GroupId) -> bool {
-        let Some(leader) = self.leaders().get(partition).and_then(|info| info.leader) else {
-            return false;
-        };
-        let image = self.image();
-        let peers = self.context.peers.borrow();
-        peers.peers.get(&leader).is_some_and(has_just_failed)
-            && image.partition(partition).is_some_and(|partition| {
-                let voters: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
-                Voters::uniform(&voters)
-                    .have_majority(|voter| voter != leader && peers.reaches(self.spec.node, voter))
-            })
-    }
+/// Whether the leader has just failed, and enough voters are left to elect another one.
+fn is_failing_over(cluster: &Cluster, partition: GroupId) -> bool {
+    let Some(leader) = cluster
+        .leaders()
+        .get(partition)
+        .and_then(|info| info.leader)
+    else {
+        return false;
+    };
+    let image = cluster.image();
+    let peers = cluster.context.peers.borrow();
+    peers.peers.get(&leader).is_some_and(has_just_failed)
+        && image.partition(partition).is_some_and(|partition| {
+            let voters: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
+            Voters::uniform(&voters)
+                .have_majority(|voter| voter != leader && peers.reaches(cluster.spec.node, voter))
+        })
 }
 
 fn has_just_failed(peer: &PeerState) -> bool {

@@ -1,22 +1,43 @@
-//! Decides when a node has been without the controller for too long. It reads no clock.
+//! Decides when a node has been without the controller for too long.
 
-use std::time::{Duration, Instant};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use chronik_model::defaults::{FENCE_AFTER, FENCING_TIMEOUT};
+use tokio::time::Instant;
 
 /// A node whose tick is this late was paused, so its view of the peers is from before the pause.
 const PAUSED_AFTER: Duration = Duration::from_millis(1500);
 
-/// Counts time, not ticks, so that a pause of this process counts as time without contact.
+/// The timer that `run_metadata_contact` updates. Clones share it.
+#[derive(Debug, Clone)]
+pub(crate) struct SharedFenceTimer(Arc<Mutex<FenceTimer>>);
+
+impl SharedFenceTimer {
+    pub(crate) fn start() -> Self {
+        Self(Arc::new(Mutex::new(FenceTimer::new(Instant::now()))))
+    }
+
+    /// Whether this process was paused a moment ago. Its peers may have stopped waiting for it meanwhile.
+    pub(crate) fn was_paused_lately(&self) -> bool {
+        self.lock().was_paused_lately(Instant::now())
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, FenceTimer> {
+        self.0.lock().expect("no holder panics")
+    }
+}
+
+/// Counts time, not ticks, so that a pause of this process counts as time without contact. It reads no clock.
 #[derive(Debug)]
-pub(crate) struct FenceTimer {
+pub(super) struct FenceTimer {
     deadline: Instant,
     last_tick: Instant,
     last_pause_ended: Option<Instant>,
 }
 
 impl FenceTimer {
-    pub(crate) fn new(now: Instant) -> Self {
+    fn new(now: Instant) -> Self {
         Self {
             deadline: now + FENCE_AFTER,
             last_tick: now,

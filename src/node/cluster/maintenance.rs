@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use chronik_model::{BootId, GroupId, NodeId, defaults};
 use tokio::sync::watch;
+use tokio_util::task::TaskTracker;
 
 use super::Cluster;
 use crate::leadership::{Announcer, InitializerReplacer};
@@ -47,6 +48,7 @@ pub(crate) async fn purge_metadata_log(cluster: Cluster) {
 /// term. `noop_term` holds the term of the latest committed no-op entry.
 pub(crate) async fn run_node_maintenance(
     cluster: Cluster,
+    tasks: TaskTracker,
     ticks: watch::Sender<u64>,
     mut noop_term: watch::Receiver<u64>,
 ) {
@@ -69,13 +71,13 @@ pub(crate) async fn run_node_maintenance(
             _ = tick.tick() => {
                 ticks.send_modify(|count| *count += 1);
                 let count = *ticks.borrow();
-                if cluster.is_partition_tick(count) {
+                if is_partition_tick(&cluster, count) {
                     cluster.context.partition_ticks.send_replace(count);
                     cluster.context.gossip.announce_all();
                     cluster.context.gossip.forward_announcements();
-                    cluster.repeat_commit_indexes().await;
+                    repeat_commit_indexes(&cluster).await;
                     if announcer.leads() {
-                        cluster.replace_initializers(&mut replacer);
+                        replace_initializers(&cluster, &tasks, &mut replacer);
                     } else {
                         replacer = InitializerReplacer::default();
                     }
@@ -87,60 +89,66 @@ pub(crate) async fn run_node_maintenance(
             return;
         }
         let table = peers.borrow_and_update().clone();
-        cluster.update_reconnected(&table, &mut updated).await;
+        update_reconnected(&cluster, &table, &mut updated).await;
         announcer.update_metadata_leader(*noop_term.borrow(), &table);
     }
 }
 
-impl Cluster {
-    /// Replicas check their retention on ticks of a certain number, so an idle node keeps those too.
-    fn is_partition_tick(&self, count: u64) -> bool {
-        let replicas = self.partitions.read().expect("no holder panics").len();
-        (!self.links.is_idle() && replicas <= MAX_REPLICAS_PER_SECOND)
-            || count.is_multiple_of(defaults::IDLE_PARTITION_TICKS)
-            || count.is_multiple_of(self.spec.settings.retention_check_ms().div_ceil(1000))
-    }
+/// Replicas check their retention on ticks of a certain number, so an idle node keeps those too.
+fn is_partition_tick(cluster: &Cluster, count: u64) -> bool {
+    let replicas = cluster.partitions.read().expect("no holder panics").len();
+    (!cluster.links.is_idle() && replicas <= MAX_REPLICAS_PER_SECOND)
+        || count.is_multiple_of(defaults::IDLE_PARTITION_TICKS)
+        || count.is_multiple_of(cluster.spec.settings.retention_check_ms().div_ceil(1000))
+}
 
-    /// Sends this node's leader announcements to each peer that has just connected, and the commit
-    /// index of each group that this node leads. `updated` has the boot id of each peer that
-    /// received them, so that a restarted peer, which has a new boot id, receives them again.
-    async fn update_reconnected(&self, peers: &PeerTable, updated: &mut BTreeMap<NodeId, BootId>) {
-        for (peer, state) in &peers.peers {
-            let Some(boot) = state.boot.filter(|_| state.linked && state.alive) else {
-                updated.remove(peer);
-                continue;
-            };
-            if updated.insert(*peer, boot) == Some(boot) {
-                continue;
-            }
-            self.context.gossip.announce_all_to(*peer);
-            for group in self.groups.all() {
-                group.on_peer_reconnect(*peer).await;
-            }
-        }
-    }
-
-    async fn repeat_commit_indexes(&self) {
-        let peers = self.context.peers.borrow().clone();
-        for group in self.groups.all() {
-            group
-                .repeat_commit_index(|node| peers.reaches(self.spec.node, node))
-                .await;
-        }
-    }
-
-    fn replace_initializers(&self, replacer: &mut InitializerReplacer) {
-        let image = self.image();
-        let live = self.live_nodes();
-        // After a restart of all nodes, only the log shows that a partition is not new. Its first leader wrote entry 1.
-        // A partition without a replica on this node may still get another initializer, which then does nothing.
-        let has_had_leader = |id| {
-            let last_entry = || self.groups.get(id)?.log().state().last;
-            self.leaders().get(id).is_some() || last_entry().is_some_and(|last| last.index > 0)
+/// Sends this node's leader announcements to each peer that has just connected, and the commit
+/// index of each group that this node leads. `updated` has the boot id of each peer that
+/// received them, so that a restarted peer, which has a new boot id, receives them again.
+async fn update_reconnected(
+    cluster: &Cluster,
+    peers: &PeerTable,
+    updated: &mut BTreeMap<NodeId, BootId>,
+) {
+    for (peer, state) in &peers.peers {
+        let Some(boot) = state.boot.filter(|_| state.linked && state.alive) else {
+            updated.remove(peer);
+            continue;
         };
-        for command in replacer.replacement_commands(&image, has_had_leader, &live) {
-            self.tasks.spawn(propose(self.clone(), command));
+        if updated.insert(*peer, boot) == Some(boot) {
+            continue;
         }
+        cluster.context.gossip.announce_all_to(*peer);
+        for group in cluster.groups.all() {
+            group.on_peer_reconnect(*peer).await;
+        }
+    }
+}
+
+async fn repeat_commit_indexes(cluster: &Cluster) {
+    let peers = cluster.context.peers.borrow().clone();
+    for group in cluster.groups.all() {
+        group
+            .repeat_commit_index(|node| peers.reaches(cluster.spec.node, node))
+            .await;
+    }
+}
+
+fn replace_initializers(
+    cluster: &Cluster,
+    tasks: &TaskTracker,
+    replacer: &mut InitializerReplacer,
+) {
+    let image = cluster.image();
+    let live = cluster.live_nodes();
+    // After a restart of all nodes, only the log shows that a partition is not new. Its first leader wrote entry 1.
+    // A partition without a replica on this node may still get another initializer, which then does nothing.
+    let has_had_leader = |id| {
+        let last_entry = || cluster.groups.get(id)?.log().state().last;
+        cluster.leaders().get(id).is_some() || last_entry().is_some_and(|last| last.index > 0)
+    };
+    for command in replacer.replacement_commands(&image, has_had_leader, &live) {
+        tasks.spawn(propose(cluster.clone(), command));
     }
 }
 

@@ -6,6 +6,7 @@
 mod acl_lease;
 mod alter_topics;
 mod changes;
+mod controller;
 mod failover;
 mod fence_timer;
 mod forwarding;
@@ -14,6 +15,7 @@ mod maintenance;
 mod metadata_contact;
 mod placement;
 mod preferred_leaders;
+mod producer_ids;
 mod quorum;
 mod readiness;
 mod reassignments;
@@ -24,37 +26,37 @@ mod setup;
 mod space;
 mod topic_update;
 
-use std::collections::{BTreeMap, HashMap};
-use std::ops::Range;
-use std::sync::{Arc, Mutex, RwLock};
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::{Arc, RwLock};
 
-pub(crate) use alter_topics::NewPartitions;
-pub(crate) use changes::{CreateMode, too_many_partitions};
+pub(crate) use acl_lease::{AclLease, change_acls};
+pub(crate) use alter_topics::{NewPartitions, alter_configs, commit_command, create_partitions};
+pub(crate) use changes::{CreateMode, create_topics, delete_topics, too_many_partitions};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
-pub(crate) use fence_timer::FenceTimer;
+use chronik_platform::host::HashMap;
+pub(crate) use failover::{confirm_shutdown, wait_for_failover};
+pub(crate) use fence_timer::SharedFenceTimer;
 use kafka_protocol::ResponseError;
 pub(crate) use maintenance::{purge_metadata_log, run_node_maintenance};
-pub(crate) use metadata_contact::run_metadata_contact;
-pub(crate) use preferred_leaders::run_preferred_leaders;
-pub(crate) use quorum::{QuorumState, VoterState};
-pub(crate) use readiness::{KafkaPortGate, Readiness, run_readiness};
-pub(crate) use reassignments::{NewReplicas, run_reassignments};
-pub(crate) use recovery::run_recovery;
-pub(crate) use replicas::reconcile_replicas;
+pub(crate) use metadata_contact::{run_metadata_contact, wait_until_closed};
+pub(crate) use preferred_leaders::{elect_preferred_leader, run_preferred_leaders};
+pub(crate) use producer_ids::ProducerIds;
+pub(crate) use quorum::{QuorumState, VoterState, quorum};
+pub(crate) use readiness::{KafkaPortGate, Readiness, leaderless_partitions, run_readiness};
+pub(crate) use reassignments::{NewReplicas, reassign, run_reassignments};
+pub(crate) use recovery::{StuckGroups, run_recovery};
+pub(crate) use replicas::{ReplicaHost, reconcile_replicas};
 pub(crate) use requests::handle_request;
+pub(crate) use setup::{is_set_up, mark_setup, wait_until_set_up};
 pub(crate) use space::monitor_disk_space;
 use tokio::sync::watch;
-use tokio_util::task::TaskTracker;
 
-use super::identity::StoredIndex;
 use super::leadership::{LeaderTable, Leaders};
 use super::link::Links;
 use super::metadata::{MetadataImage, TopicImage};
 use super::partition::{NodeContext, Partition};
 use super::planted_bugs;
-use super::raft::{GroupEvents, RaftGroups};
-use super::storage::Storage;
+use super::raft::RaftGroups;
 
 /// The leader of a partition, from the announcements that leaders send to all nodes. The
 /// announcement with the highest term wins.
@@ -92,39 +94,44 @@ pub(crate) struct ApiError {
     pub message: String,
 }
 
-/// The cluster as this node's broker sees it. Clones share their state.
+/// What this node knows about the cluster, and its way to the controller. Clones share their state.
+///
+/// State that only some tasks need has a type of its own, such as [`ReplicaHost`], [`AclLease`] and [`ProducerIds`].
 #[derive(Clone)]
 pub(crate) struct Cluster {
-    pub spec: Arc<NodeSpec>,
-    pub boot: BootId,
-    pub storage: Storage,
-    pub links: Links,
-    pub groups: RaftGroups,
-    pub events: GroupEvents,
-    pub context: NodeContext,
-    pub tasks: TaskTracker,
-    /// Replicas that this node got up to this index may have had records on an earlier disk. With an empty
-    /// log they do not vote until the other voters have reported their log ends. 0 if no disk was lost.
-    pub disk_loss: StoredIndex,
-    /// The index of the metadata for which this node last added or deleted a moved replica. With older
-    /// metadata it would start a former member on a log that lacks what this member has acknowledged.
-    pub last_move: StoredIndex,
-    /// Up to this metadata index, this node has deleted the old log of every replica that returned to it.
-    pub last_added: StoredIndex,
-    pub partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
-    /// The producer ids that this node may still assign.
-    pub producer_ids: Arc<Mutex<Range<i64>>>,
-    pub initializer_queue: Arc<initializer::InitializerQueue>,
-    pub fence_timer: Arc<Mutex<FenceTimer>>,
-    /// Until when this node may apply the ACLs that it knows. See [`acl_lease`].
-    pub acl_lease_end: Arc<Mutex<Option<Instant>>>,
-    /// The Raft groups that have no leader and whose replica on this node may have lost entries.
-    /// The value lists the voters that must report the ends of their logs before the replica can
-    /// recover.
-    pub stuck: Arc<Mutex<BTreeMap<GroupId, Vec<NodeId>>>>,
+    spec: Arc<NodeSpec>,
+    links: Links,
+    groups: RaftGroups,
+    context: NodeContext,
+    partitions: Arc<RwLock<HashMap<GroupId, Arc<Partition>>>>,
 }
 
 impl Cluster {
+    pub(crate) fn new(spec: NodeSpec, groups: RaftGroups, context: NodeContext) -> Self {
+        Self {
+            spec: Arc::new(spec),
+            links: context.gossip.links.clone(),
+            groups,
+            context,
+            partitions: Arc::default(),
+        }
+    }
+
+    /// The id of this run of the node's process.
+    pub(crate) fn boot(&self) -> BootId {
+        self.context.gossip.boot
+    }
+
+    /// The Raft groups that run on this node, including the metadata group.
+    pub(crate) fn groups(&self) -> &RaftGroups {
+        &self.groups
+    }
+
+    /// See [`NodeContext::partition_ticks`].
+    pub(crate) fn watch_partition_ticks(&self) -> watch::Receiver<u64> {
+        self.context.partition_ticks.subscribe()
+    }
+
     pub(crate) fn spec(&self) -> &NodeSpec {
         &self.spec
     }
@@ -256,6 +263,23 @@ impl Cluster {
         Leadership { leader, ..known }
     }
 
+    /// Whether this node's cluster metadata is up to date. It is `false` after a start or a loss of contact with the
+    /// metadata Raft group, until the node has caught up. During that time, the node's replicas reject appends.
+    pub(crate) fn is_metadata_current(&self) -> bool {
+        *self.context.is_metadata_current.borrow()
+    }
+
+    /// The peers that this node is connected to in both directions, and that are not down. Sorted by node id.
+    pub(crate) fn connected_peers(&self) -> Vec<NodeId> {
+        let peers = self.context.peers.borrow();
+        peers
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.linked && peer.alive)
+            .map(|(id, _)| *id)
+            .collect()
+    }
+
     /// The leader of the metadata group, if known.
     pub(crate) fn controller(&self) -> Option<NodeId> {
         self.leadership(GroupId::METADATA).leader
@@ -271,7 +295,7 @@ impl Cluster {
                 isr: Vec::new(),
             };
         };
-        let me = (self.spec.node, self.boot);
+        let me = (self.spec.node, self.boot());
         let is_valid = info.is_valid(me, &self.context.peers.borrow())
             && (info.leader != Some(me.0) || self.may_still_lead(group));
         Leadership {

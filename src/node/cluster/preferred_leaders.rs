@@ -5,14 +5,16 @@
 //! Clients can ask for it earlier (ElectLeaders). A client that sends a batch during a transfer gets
 //! a retriable error.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{BootId, GroupId, NodeId};
+use chronik_platform::host::HashMap;
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::requests::ElectPreferred;
 use super::space::can_lead;
@@ -38,7 +40,7 @@ pub(crate) async fn run_preferred_leaders(cluster: Cluster, shutdown: watch::Rec
     let mut returner = PartitionReturner {
         cluster,
         up_since: BTreeMap::new(),
-        transferred: HashMap::new(),
+        transferred: HashMap::default(),
     };
     while ticks.changed().await.is_ok() {
         returner.update_up_since();
@@ -107,7 +109,7 @@ impl PartitionReturner {
         let is_better = |node: &NodeId| {
             let preferred =
                 returns && replicas.first() == Some(node) && self.is_settled(*node, peers);
-            (is_extra || preferred) && self.cluster.can_take_over(group, *node, peers)
+            (is_extra || preferred) && can_take_over(&self.cluster, group, *node, peers)
         };
         let voters = group.voters();
         voters.iter().filter(|node| !is_better(node)).collect()
@@ -121,99 +123,103 @@ impl PartitionReturner {
     }
 }
 
-impl Cluster {
-    /// Transfers the leadership of a partition's Raft `group` to `preferred_leader`, and waits until this node sees the
-    /// new leader. Fails if the transfer is rejected or takes longer than `timeout`.
-    pub(crate) async fn elect_preferred_leader(
-        &self,
-        group: GroupId,
-        preferred_leader: NodeId,
-        timeout: Duration,
-    ) -> Result<(), ApiError> {
-        let elected = async {
-            self.request_handover(group, timeout).await?;
-            let leads = |info: &LeaderInfo| info.leader == Some(preferred_leader);
-            let leads = |leaders: &Leaders| leaders.get(&group).is_some_and(leads);
-            drop(self.watch_leaders().wait_for(leads).await);
-            Ok(())
-        };
-        let late = |_elapsed| {
-            let what = format!("{preferred_leader} does not lead the partition yet");
-            Err(ApiError::new(ResponseError::RequestTimedOut, what))
-        };
-        let elected = tokio::time::timeout(timeout, elected).await;
-        elected.unwrap_or_else(late)
-    }
+/// Transfers the leadership of a partition's Raft `group` to `preferred_leader`, and waits until this node sees the
+/// new leader. Fails if the transfer is rejected or takes longer than `timeout`.
+pub(crate) async fn elect_preferred_leader(
+    cluster: &Cluster,
+    group: GroupId,
+    preferred_leader: NodeId,
+    timeout: Duration,
+) -> Result<(), ApiError> {
+    let elected = async {
+        request_handover(cluster, group, timeout).await?;
+        let leads = |info: &LeaderInfo| info.leader == Some(preferred_leader);
+        let leads = |leaders: &Leaders| leaders.get(&group).is_some_and(leads);
+        drop(cluster.watch_leaders().wait_for(leads).await);
+        Ok(())
+    };
+    let late = |_elapsed| {
+        let what = format!("{preferred_leader} does not lead the partition yet");
+        Err(ApiError::new(ResponseError::RequestTimedOut, what))
+    };
+    let elected = tokio::time::timeout(timeout, elected).await;
+    elected.unwrap_or_else(late)
+}
 
-    async fn request_handover(&self, group: GroupId, timeout: Duration) -> Result<(), ApiError> {
-        let refused = |why| ApiError::new(ResponseError::PreferredLeaderNotAvailable, why);
-        let leader = self
-            .leadership(group)
-            .leader
-            .ok_or_else(|| refused("the partition has no leader".to_owned()))?;
-        let handed = if leader == self.spec.node {
-            self.transfer_to_preferred(group).await
-        } else {
-            match self
-                .links
-                .ask(leader, &ElectPreferred(group), timeout)
-                .await
-            {
-                Ok(handed) => handed,
-                Err(LinkError::Refused(_, why)) => return Err(refused(why.to_string())),
-                // Without a response the leader may have handed over all the same.
-                Err(_) => Ok(()),
-            }
-        };
-        handed.map_err(|why| refused(why.to_string()))
-    }
-
-    /// Transfers a partition's leadership from this node to its preferred leader. Fails if this node does not lead, or
-    /// if the preferred leader is behind, declines or is not elected in time.
-    pub(crate) async fn transfer_to_preferred(&self, id: GroupId) -> Result<(), HandoverError> {
-        let group = self
-            .groups
-            .get(id)
-            .filter(|group| group.status().leads)
-            .ok_or(HandoverError::NotLeader)?;
-        let preferred = group.replicas()[0];
-        if preferred == group.node_id() {
-            return Ok(());
-        }
-        let peers = self.context.peers.borrow().clone();
-        let voters = group.voters();
-        let others: Vec<NodeId> = voters.iter().filter(|voter| *voter != preferred).collect();
-        if !self.can_take_over(&group, preferred, &peers)
-            || next_candidate(&group, &peers, &others).is_none()
+async fn request_handover(
+    cluster: &Cluster,
+    group: GroupId,
+    timeout: Duration,
+) -> Result<(), ApiError> {
+    let refused = |why| ApiError::new(ResponseError::PreferredLeaderNotAvailable, why);
+    let leader = cluster
+        .leadership(group)
+        .leader
+        .ok_or_else(|| refused("the partition has no leader".to_owned()))?;
+    let handed = if leader == cluster.spec.node {
+        transfer_to_preferred(cluster, group).await
+    } else {
+        match cluster
+            .links
+            .ask(leader, &ElectPreferred(group), timeout)
+            .await
         {
-            return Err(HandoverError::Behind(preferred));
+            Ok(handed) => handed,
+            Err(LinkError::Refused(_, why)) => return Err(refused(why.to_string())),
+            // Without a response the leader may have handed over all the same.
+            Err(_) => Ok(()),
         }
-        if !can_lead(self, preferred).await {
-            return Err(HandoverError::Declined(preferred));
-        }
-        // The transfer is a task, so that it also ends if the request is cancelled. Until it has ended,
-        // the partition rejects records.
-        let (ended, outcome) = oneshot::channel();
-        let led = Arc::clone(&group);
-        group.spawn(async move {
-            let _ =
-                ended.send(transfer_partition_leadership(&led, preferred, TRANSFER_TIMEOUT).await);
-        });
-        match outcome.await {
-            Ok(true) => Ok(()),
-            _ => Err(HandoverError::NotElected(preferred)),
-        }
-    }
+    };
+    handed.map_err(|why| refused(why.to_string()))
+}
 
-    /// Whether another replica is in sync and reaches all voters that this node reaches.
-    fn can_take_over(&self, group: &RaftGroup, node: NodeId, peers: &PeerTable) -> bool {
-        let me = group.node_id();
-        let voters = group.voters();
-        let mut reached = voters.iter().filter(|voter| peers.reaches(me, *voter));
-        let peer = peers.peers.get(&node);
-        let is_connected = peer.is_some_and(|peer| reached.all(|one| peer.reaches.contains(&one)));
-        node != me && is_connected && self.leadership(group.id()).isr.contains(&node)
+/// Transfers a partition's leadership from this node to its preferred leader. Fails if this node does not lead, or
+/// if the preferred leader is behind, declines or is not elected in time.
+pub(crate) async fn transfer_to_preferred(
+    cluster: &Cluster,
+    id: GroupId,
+) -> Result<(), HandoverError> {
+    let group = cluster
+        .groups
+        .get(id)
+        .filter(|group| group.status().leads)
+        .ok_or(HandoverError::NotLeader)?;
+    let preferred = group.replicas()[0];
+    if preferred == group.node_id() {
+        return Ok(());
     }
+    let peers = cluster.context.peers.borrow().clone();
+    let voters = group.voters();
+    let others: Vec<NodeId> = voters.iter().filter(|voter| *voter != preferred).collect();
+    if !can_take_over(cluster, &group, preferred, &peers)
+        || next_candidate(&group, &peers, &others).is_none()
+    {
+        return Err(HandoverError::Behind(preferred));
+    }
+    if !can_lead(cluster, preferred).await {
+        return Err(HandoverError::Declined(preferred));
+    }
+    // The transfer is a task, so that it also ends if the request is cancelled. Until it has ended,
+    // the partition rejects records.
+    let (ended, outcome) = oneshot::channel();
+    let led = Arc::clone(&group);
+    group.spawn(async move {
+        let _ = ended.send(transfer_partition_leadership(&led, preferred, TRANSFER_TIMEOUT).await);
+    });
+    match outcome.await {
+        Ok(true) => Ok(()),
+        _ => Err(HandoverError::NotElected(preferred)),
+    }
+}
+
+/// Whether another replica is in sync and reaches all voters that this node reaches.
+fn can_take_over(cluster: &Cluster, group: &RaftGroup, node: NodeId, peers: &PeerTable) -> bool {
+    let me = group.node_id();
+    let voters = group.voters();
+    let mut reached = voters.iter().filter(|voter| peers.reaches(me, *voter));
+    let peer = peers.peers.get(&node);
+    let is_connected = peer.is_some_and(|peer| reached.all(|one| peer.reaches.contains(&one)));
+    node != me && is_connected && cluster.leadership(group.id()).isr.contains(&node)
 }
 
 /// Why the preferred leader of a partition cannot take over now.

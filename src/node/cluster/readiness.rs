@@ -9,7 +9,9 @@ use chronik_model::{GroupId, NodeId, NodeReport};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Cluster;
+use super::metadata_contact::{catch_up_with_metadata, set_metadata_outdated};
+use super::setup::is_set_up;
+use super::{Cluster, StuckGroups};
 use crate::metadata::MetadataImage;
 use crate::raft::{RecoveryState, ReplicaNodes};
 use crate::report::report;
@@ -111,6 +113,7 @@ pub(crate) struct KafkaPortGate {
 /// leaders, the port opens after `PORT_TIMEOUT`, so that clients can use the other partitions.
 pub(crate) async fn run_readiness(
     cluster: Cluster,
+    stuck: watch::Receiver<StuckGroups>,
     mut port: KafkaPortGate,
     ready: watch::Sender<Readiness>,
 ) {
@@ -124,27 +127,28 @@ pub(crate) async fn run_readiness(
     loop {
         last_report.update(&cluster);
         if !cluster.reaches_node_majority() {
-            cluster.set_metadata_outdated();
+            set_metadata_outdated(&cluster);
         }
-        if !cluster.is_metadata_current() && cluster.waits_for().is_none() {
-            cluster.catch_up_with_metadata().await;
+        if !cluster.is_metadata_current() && waits_for(&cluster, &stuck.borrow()).is_none() {
+            catch_up_with_metadata(&cluster).await;
             last_report.update(&cluster);
         }
         let caught_up = *is_current.borrow_and_update();
-        let now = match cluster.waits_for() {
+        let awaited = waits_for(&cluster, &stuck.borrow());
+        let now = match awaited {
             Some(reason) => {
                 leader_wait = None;
                 reason
             }
-            None if !caught_up => Readiness::NotReady(cluster.waits_for_metadata()),
-            None if ready.borrow().has_joined() => cluster.waits_for_setup(),
+            None if !caught_up => Readiness::NotReady(waits_for_metadata(&cluster)),
+            None if ready.borrow().has_joined() => waits_for_setup(&cluster),
             None => {
                 let wait = leader_wait.get_or_insert_with(LeaderWait::new);
                 if wait.since.elapsed() >= PORT_TIMEOUT {
                     port.open.send_replace(true);
                 }
-                match cluster.waits_for_leaders(wait) {
-                    Readiness::Ready => cluster.waits_for_setup(),
+                match waits_for_leaders(&cluster, wait) {
+                    Readiness::Ready => waits_for_setup(&cluster),
                     waiting => waiting,
                 }
             }
@@ -238,160 +242,142 @@ impl LastReport {
     }
 }
 
-impl Cluster {
-    /// The peers that this node is connected to in both directions, and that are not down. Sorted by node id.
-    pub(crate) fn connected_peers(&self) -> Vec<NodeId> {
-        let peers = self.context.peers.borrow();
-        peers
-            .peers
-            .iter()
-            .filter(|(_, peer)| peer.linked && peer.alive)
-            .map(|(id, _)| *id)
-            .collect()
+/// The nodes or the controller that this node waits for. `None` once it reaches a majority
+/// of the nodes and knows a controller.
+///
+/// A peer counts as reached only if pings arrive in both directions: an open connection may
+/// carry no data, or data in one direction only.
+fn waits_for(cluster: &Cluster, stuck: &StuckGroups) -> Option<Readiness> {
+    let me = cluster.spec.node;
+    let linked = cluster.connected_peers();
+    let table = cluster.context.peers.borrow().clone();
+    let peers = cluster.spec.peers.iter().map(|peer| peer.id);
+    let is_missing = |id: &NodeId| !linked.contains(id) || !table.reaches(me, *id);
+    let missing: Vec<NodeId> = peers.filter(is_missing).collect();
+    let all = cluster.spec.peers.len();
+    let reached = all - missing.len();
+    if reached + 1 < cluster.spec.majority() {
+        let missing = names(&missing);
+        let reason = format!("{missing} ({reached}/{all} peers reached)");
+        return Some(Readiness::NotReady(reason));
     }
+    if cluster.controller().is_some() {
+        return None;
+    }
+    Some(match stuck.get(&GroupId::METADATA) {
+        Some(voters) if voters.is_empty() => Readiness::LostEntries(
+            "a node that has the metadata entries that this node lost".to_owned(),
+        ),
+        Some(voters) => Readiness::LostEntries(format!(
+            "the metadata log of {}: this node lost entries",
+            names(voters)
+        )),
+        None => Readiness::NotReady("a controller".to_owned()),
+    })
+}
 
-    /// The nodes or the controller that this node waits for. `None` once it reaches a majority
-    /// of the nodes and knows a controller.
-    ///
-    /// A peer counts as reached only if pings arrive in both directions: an open connection may
-    /// carry no data, or data in one direction only.
-    fn waits_for(&self) -> Option<Readiness> {
-        let me = self.spec.node;
-        let linked = self.connected_peers();
-        let table = self.context.peers.borrow().clone();
-        let peers = self.spec.peers.iter().map(|peer| peer.id);
-        let is_missing = |id: &NodeId| !linked.contains(id) || !table.reaches(me, *id);
-        let missing: Vec<NodeId> = peers.filter(is_missing).collect();
-        let all = self.spec.peers.len();
-        let reached = all - missing.len();
-        if reached + 1 < self.spec.majority() {
-            let missing = names(&missing);
-            let reason = format!("{missing} ({reached}/{all} peers reached)");
-            return Some(Readiness::NotReady(reason));
-        }
-        if self.controller().is_some() {
-            return None;
-        }
-        let stuck = self.stuck.lock().expect("no holder panics");
-        let stuck = stuck.get(&GroupId::METADATA);
-        Some(match stuck {
-            Some(voters) if voters.is_empty() => Readiness::LostEntries(
-                "a node that has the metadata entries that this node lost".to_owned(),
-            ),
-            Some(voters) => Readiness::LostEntries(format!(
-                "the metadata log of {}: this node lost entries",
-                names(voters)
-            )),
-            None => Readiness::NotReady("a controller".to_owned()),
-        })
+fn waits_for_setup(cluster: &Cluster) -> Readiness {
+    if is_set_up(cluster) {
+        Readiness::Ready
+    } else {
+        Readiness::AwaitingSetup
     }
 }
 
-impl Cluster {
-    fn waits_for_setup(&self) -> Readiness {
-        if self.is_set_up() {
-            Readiness::Ready
+/// Why this node does not have the leader's metadata yet.
+fn waits_for_metadata(cluster: &Cluster) -> String {
+    let mut down = cluster.spec.node_ids();
+    let live = cluster.live_nodes();
+    down.retain(|node| !live.contains(node));
+    let metadata = cluster.groups.get(GroupId::METADATA);
+    if metadata.is_some_and(|group| group.recovery_state().needs_log_ends()) && !down.is_empty() {
+        return format!(
+            "{}: a node that lost entries needs a report from every other node",
+            names(&down)
+        );
+    }
+    String::from("metadata entries that the leader has committed")
+}
+
+/// Returns `Ready` once each partition that can elect a leader has one, and this node has all its replicas. After the
+/// deadline of `wait`, it returns `Ready` anyway, and reports a notice.
+fn waits_for_leaders(cluster: &Cluster, wait: &mut LeaderWait) -> Readiness {
+    let image = cluster.image();
+    let live = cluster.live_nodes();
+    let is_awaited = |id: &GroupId| {
+        without_leader(cluster, &image, *id, &live)
+            .is_some_and(|partition| partition.running > partition.voters / 2)
+            || awaits_replica(cluster, *id, &live)
+    };
+    if !wait.blocker.as_ref().is_some_and(is_awaited) || Instant::now() >= wait.deadline {
+        let awaited: Vec<GroupId> = partition_ids(&image).filter(is_awaited).collect();
+        wait.note_awaited(awaited.len());
+        wait.blocker = awaited.first().copied();
+    }
+    let Some(blocker) = wait.blocker else {
+        return Readiness::Ready;
+    };
+    let partition = image.name_of(blocker);
+    let lacks_replica = awaits_replica(cluster, blocker, &live);
+    if Instant::now() < wait.deadline {
+        let awaited = if lacks_replica {
+            "its replica"
         } else {
-            Readiness::AwaitingSetup
-        }
-    }
-
-    /// Why this node does not have the leader's metadata yet.
-    fn waits_for_metadata(&self) -> String {
-        let mut down = self.spec.node_ids();
-        let live = self.live_nodes();
-        down.retain(|node| !live.contains(node));
-        let metadata = self.groups.get(GroupId::METADATA);
-        if metadata.is_some_and(|group| group.recovery_state().needs_log_ends()) && !down.is_empty()
-        {
-            return format!(
-                "{}: a node that lost entries needs a report from every other node",
-                names(&down)
-            );
-        }
-        String::from("metadata entries that the leader has committed")
-    }
-
-    /// Returns `Ready` once each partition that can elect a leader has one, and this node has all its replicas. After the
-    /// deadline of `wait`, it returns `Ready` anyway, and reports a notice.
-    fn waits_for_leaders(&self, wait: &mut LeaderWait) -> Readiness {
-        let image = self.image();
-        let live = self.live_nodes();
-        let is_awaited = |id: &GroupId| {
-            self.without_leader(&image, *id, &live)
-                .is_some_and(|partition| partition.running > partition.voters / 2)
-                || self.awaits_replica(*id, &live)
+            "a leader"
         };
-        if !wait.blocker.as_ref().is_some_and(is_awaited) || Instant::now() >= wait.deadline {
-            let awaited: Vec<GroupId> = partition_ids(&image).filter(is_awaited).collect();
-            wait.note_awaited(awaited.len());
-            wait.blocker = awaited.first().copied();
-        }
-        let Some(blocker) = wait.blocker else {
-            return Readiness::Ready;
-        };
-        let partition = image.name_of(blocker);
-        let lacks_replica = self.awaits_replica(blocker, &live);
-        if Instant::now() < wait.deadline {
-            let awaited = if lacks_replica {
-                "its replica"
-            } else {
-                "a leader"
-            };
-            return Readiness::NotReady(format!("{awaited} of {partition}"));
-        }
-        let text = if lacks_replica {
-            format!("its replica of {partition} is not complete yet")
-        } else {
-            format!("{partition} has no leader, although most of its voters run")
-        };
-        report(&NodeReport::Notice { text });
-        Readiness::Ready
+        return Readiness::NotReady(format!("{awaited} of {partition}"));
     }
+    let text = if lacks_replica {
+        format!("its replica of {partition} is not complete yet")
+    } else {
+        format!("{partition} has no leader, although most of its voters run")
+    };
+    report(&NodeReport::Notice { text });
+    Readiness::Ready
+}
 
-    /// Whether this node's replica is not started yet, or is being restored after a loss. Without that replica, the
-    /// partition would not survive the failure of another node.
-    fn awaits_replica(&self, id: GroupId, live: &[NodeId]) -> bool {
-        self.leadership(id).leader.is_some()
-            && self
-                .groups
-                .get(id)
-                .is_none_or(|group| group.recovery_state() != RecoveryState::Complete)
-            && self.image().partition(id).is_some_and(|partition| {
-                let nodes: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
-                nodes.contains(&self.spec.node) && nodes.iter().all(|node| live.contains(node))
-            })
-    }
-
-    /// The partitions that have no leader, as far as this node knows.
-    pub(crate) fn leaderless_partitions(&self) -> Vec<LeaderlessPartition> {
-        let image = self.image();
-        let live = self.live_nodes();
-        partition_ids(&image)
-            .filter_map(|id| self.without_leader(&image, id, &live))
-            .collect()
-    }
-
-    /// `None` if the partition has a leader, or does not exist.
-    fn without_leader(
-        &self,
-        image: &MetadataImage,
-        id: GroupId,
-        live: &[NodeId],
-    ) -> Option<LeaderlessPartition> {
-        if self.leadership(id).leader.is_some() {
-            return None;
-        }
-        let assignment = image.partition(id)?.original_assignment();
-        Some(LeaderlessPartition {
-            name: image.name_of(id),
-            running: assignment
-                .nodes()
-                .filter(|node| live.contains(node))
-                .count(),
-            voters: assignment.nodes().count(),
+/// Whether this node's replica is not started yet, or is being restored after a loss. Without that replica, the
+/// partition would not survive the failure of another node.
+fn awaits_replica(cluster: &Cluster, id: GroupId, live: &[NodeId]) -> bool {
+    cluster.leadership(id).leader.is_some()
+        && cluster
+            .groups
+            .get(id)
+            .is_none_or(|group| group.recovery_state() != RecoveryState::Complete)
+        && cluster.image().partition(id).is_some_and(|partition| {
+            let nodes: Vec<NodeId> = ReplicaNodes::from(partition).all().collect();
+            nodes.contains(&cluster.spec.node) && nodes.iter().all(|node| live.contains(node))
         })
+}
+
+/// The partitions that have no leader, as far as this node knows.
+pub(crate) fn leaderless_partitions(cluster: &Cluster) -> Vec<LeaderlessPartition> {
+    let image = cluster.image();
+    let live = cluster.live_nodes();
+    partition_ids(&image)
+        .filter_map(|id| without_leader(cluster, &image, id, &live))
+        .collect()
+}
+
+/// `None` if the partition has a leader, or does not exist.
+fn without_leader(
+    cluster: &Cluster,
+    image: &MetadataImage,
+    id: GroupId,
+    live: &[NodeId],
+) -> Option<LeaderlessPartition> {
+    if cluster.leadership(id).leader.is_some() {
+        return None;
     }
+    let assignment = image.partition(id)?.original_assignment();
+    Some(LeaderlessPartition {
+        name: image.name_of(id),
+        running: assignment
+            .nodes()
+            .filter(|node| live.contains(node))
+            .count(),
+        voters: assignment.nodes().count(),
+    })
 }
 
 fn partition_ids(image: &MetadataImage) -> impl Iterator<Item = GroupId> {

@@ -1,26 +1,48 @@
 //! Starts and stops the replicas on this node as metadata requires.
 
-use std::collections::{HashMap, HashSet};
 use std::io;
 use std::sync::Arc;
 
 use chronik_model::{GroupId, MemberId, NodeId, TopicId};
+use chronik_platform::host::{HashMap, HashSet};
 use futures::future::join_all;
+use tokio_util::task::TaskTracker;
 
 use super::Cluster;
+use super::initializer::Initializer;
+use crate::identity::StoredIndex;
 use crate::logging;
 use crate::metadata::{MetadataImage, TopicImage};
 use crate::partition::{Partition, PartitionApplier};
 use crate::raft::{
-    Applier, GroupDeps, GroupMembership, LogLoss, RaftGroup, RecoveryState, ReplicaNodes,
+    Applier, GroupDeps, GroupEvents, GroupMembership, LogLoss, RaftGroup, RecoveryState,
+    ReplicaNodes,
 };
 use crate::retry::Retry;
-use crate::storage::{GroupLog, LogKind};
+use crate::storage::{GroupLog, LogKind, Storage};
+
+/// What this node needs to start a replica, and what it remembers about earlier ones.
+pub(crate) struct ReplicaHost {
+    pub cluster: Cluster,
+    pub storage: Storage,
+    pub events: GroupEvents,
+    pub tasks: TaskTracker,
+    /// Replicas that this node got up to this index may have had records on an earlier disk. With an empty
+    /// log they do not vote until the other voters have reported their log ends. 0 if no disk was lost.
+    pub disk_loss: StoredIndex,
+    /// The index of the metadata for which this node last added or deleted a moved replica. With older
+    /// metadata it would start a former member on a log that lacks what this member has acknowledged.
+    pub last_move: StoredIndex,
+    /// Up to this metadata index, this node has deleted the old log of every replica that returned to it.
+    pub last_added: StoredIndex,
+}
 
 /// Starts and stops this node's partition replicas to match the cluster metadata, and deletes the logs of removed
 /// replicas. Runs until the node shuts down. If a replica cannot start, for example on a full disk, retries
 /// periodically.
-pub(crate) async fn reconcile_replicas(cluster: Cluster) {
+pub(crate) async fn reconcile_replicas(replicas: ReplicaHost) {
+    let cluster = &replicas.cluster;
+    let initializer = Initializer::new(cluster.clone(), replicas.tasks.clone());
     let mut image = cluster.watch_image();
     let mut ticks = cluster.context.ticks.clone();
     let mut previous = cluster.image();
@@ -29,11 +51,11 @@ pub(crate) async fn reconcile_replicas(cluster: Cluster) {
     loop {
         let now = Arc::clone(&image.borrow_and_update());
         logging::use_topic_names(Arc::clone(&now));
-        let complete = if cluster.may_act_on(&now).await {
-            let complete = cluster.host_all(&now, &mut retry).await;
-            cluster.forget_deleted(&now, &previous);
+        let complete = if replicas.may_act_on(&now).await {
+            let complete = replicas.host_all(&now, &initializer, &mut retry).await;
+            replicas.forget_deleted(&now, &previous);
             previous = Arc::clone(&now);
-            let failure = cluster.remove_obsolete_logs(&now).await.err();
+            let failure = replicas.remove_obsolete_logs(&now).await.err();
             let are_removed = failure.is_none();
             removal.record_attempt("remove the old log", failure);
             complete && are_removed
@@ -57,11 +79,16 @@ pub(crate) async fn reconcile_replicas(cluster: Cluster) {
     }
 }
 
-impl Cluster {
+impl ReplicaHost {
     /// Starts and stops replicas to match metadata. Returns `false` if a replica could not be
     /// started or has not recovered yet.
-    async fn host_all(&self, image: &MetadataImage, retry: &mut Retry) -> bool {
-        let wanted = wanted(image, self.spec.node);
+    async fn host_all(
+        &self,
+        image: &MetadataImage,
+        initializer: &Arc<Initializer>,
+        retry: &mut Retry,
+    ) -> bool {
+        let wanted = wanted(image, self.cluster.spec.node);
         self.stop_unwanted(&wanted).await;
         let mut complete = true;
         let mut failure = None;
@@ -70,7 +97,12 @@ impl Cluster {
             let new = wanted.iter().find(|(_, replica)| self.is_new(replica));
             failure = new.map(|(group, _)| (*group, error));
         }
-        let running = self.partitions.read().expect("no holder panics").clone();
+        let running = self
+            .cluster
+            .partitions
+            .read()
+            .expect("no holder panics")
+            .clone();
         for (group, replica) in wanted.iter().filter(|(_, replica)| !self.is_new(replica)) {
             let topic = &replica.topic;
             let index = &group.partition;
@@ -89,7 +121,7 @@ impl Cluster {
         }
         // This comes last, because the other nodes need as long to start their replicas.
         for id in wanted.keys() {
-            self.initialize_if_new(*id);
+            initializer.initialize_if_new(*id);
         }
         complete &= failure.is_none();
         retry.record_attempt("start the replica", failure);
@@ -98,10 +130,14 @@ impl Cluster {
 
     /// Stops the replicas that were deleted or have moved, also if they have moved back since.
     async fn stop_unwanted(&self, wanted: &WantedReplicas) {
-        let unwanted = self.local_replicas().into_iter().filter(|partition| {
-            let replica = wanted.get(&partition.group());
-            replica.is_none_or(|replica| replica.member != partition.raft().member())
-        });
+        let unwanted = self
+            .cluster
+            .local_replicas()
+            .into_iter()
+            .filter(|partition| {
+                let replica = wanted.get(&partition.group());
+                replica.is_none_or(|replica| replica.member != partition.raft().member())
+            });
         let ids: Vec<_> = unwanted.map(|partition| partition.group()).collect();
         join_all(ids.into_iter().map(|id| self.stop_replica(id))).await;
     }
@@ -144,7 +180,7 @@ impl Cluster {
 
     /// Whether a majority confirms that there is no later metadata.
     async fn is_newest(&self, image: &MetadataImage) -> bool {
-        self.read_barrier().await.is_ok() && self.image().applied == image.applied
+        self.cluster.read_barrier().await.is_ok() && self.cluster.image().applied == image.applied
     }
 
     /// Removes the leader announcements and the logs of deleted topics, including the logs that an earlier process has left.
@@ -157,9 +193,12 @@ impl Cluster {
             let exists_in = |image: &MetadataImage| image.topic_by_id(group.topic).is_some();
             !exists_in(image) && (listed.contains(&group.topic) || exists_in(previous))
         };
-        self.context.leaders.retain(|group| !is_deleted(group));
+        self.cluster
+            .context
+            .leaders
+            .retain(|group| !is_deleted(group));
         for id in self.storage.group_ids() {
-            if listed.contains(&id.topic) && self.groups.get(id).is_none() {
+            if listed.contains(&id.topic) && self.cluster.groups.get(id).is_none() {
                 self.remove_log(id);
             }
         }
@@ -173,7 +212,7 @@ impl Cluster {
         &self,
         image: &MetadataImage,
     ) -> Result<(), (GroupId, io::Error)> {
-        let wanted = wanted(image, self.spec.node);
+        let wanted = wanted(image, self.cluster.spec.node);
         let mut obsolete = self.storage.group_ids();
         obsolete.retain(|id| {
             let may_be_obsolete =
@@ -214,7 +253,7 @@ impl Cluster {
         let (machine, applied) = PartitionApplier::new(log.clone());
         let partition = &topic.partitions[index as usize];
         let members = GroupMembership {
-            me: partition.member(self.spec.node),
+            me: partition.member(self.cluster.spec.node),
             nodes: ReplicaNodes::from(partition),
             log_loss: if self.may_have_hosted(topic, index) {
                 LogLoss::Possible
@@ -225,13 +264,14 @@ impl Cluster {
         let group = self
             .start_group(id, members, log, Box::new(machine))
             .await?;
-        let context = self.context.clone();
+        let context = self.cluster.context.clone();
         let partition = Partition::start(Arc::clone(topic), Arc::clone(&group), applied, context);
-        self.partitions
+        self.cluster
+            .partitions
             .write()
             .expect("no holder panics")
             .insert(id, partition);
-        self.groups.insert(group);
+        self.cluster.groups.insert(group);
         Ok(())
     }
 
@@ -247,7 +287,7 @@ impl Cluster {
         applier: Box<dyn Applier>,
     ) -> io::Result<Arc<RaftGroup>> {
         let deps = GroupDeps {
-            links: &self.links,
+            links: &self.cluster.links,
             signals: &self.events,
             tasks: &self.tasks,
         };
@@ -258,23 +298,25 @@ impl Cluster {
     /// the metadata log itself has to recover, the answer is yes for every partition.
     fn may_have_hosted(&self, topic: &TopicImage, index: u32) -> bool {
         let knows = self
+            .cluster
             .groups
             .get(GroupId::METADATA)
             .is_some_and(|group| !group.recovery_state().needs_log_ends());
         let moved = &topic.partitions[index as usize].reassignment.since;
         let since = moved
-            .get(&self.spec.node)
+            .get(&self.cluster.spec.node)
             .copied()
             .unwrap_or_else(|| topic.partition_created_at(index));
         !knows || since <= self.disk_loss.get()
     }
 
     async fn stop_replica(&self, id: GroupId) {
-        self.partitions
+        self.cluster
+            .partitions
             .write()
             .expect("no holder panics")
             .remove(&id);
-        if let Some(group) = self.groups.remove(id) {
+        if let Some(group) = self.cluster.groups.remove(id) {
             group.shutdown().await;
         }
     }
@@ -290,7 +332,7 @@ type WantedReplicas = HashMap<GroupId, WantedReplica>;
 
 /// The partitions whose log `me` stores.
 fn wanted(image: &MetadataImage, me: NodeId) -> WantedReplicas {
-    let mut wanted = HashMap::new();
+    let mut wanted = HashMap::default();
     for topic in image.topics.values() {
         for (index, partition) in (0..).zip(&topic.partitions) {
             if partition.nodes().any(|node| node == me) {

@@ -7,11 +7,11 @@ use chronik_model::{GroupId, MetadataOutcome, NodeId};
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
-use super::changes::ProposeFailure;
-use super::preferred_leaders::HandoverError;
-use super::quorum::QuorumState;
-use super::recovery::NodeReplicas;
-use super::topic_update::TopicUpdate;
+use super::controller::ProposeFailure;
+use super::preferred_leaders::{HandoverError, transfer_to_preferred};
+use super::quorum::{QuorumState, quorum_if_leader};
+use super::recovery::{NodeReplicas, answer_recovery};
+use super::topic_update::{TopicUpdate, await_update_here};
 use crate::link::{PeerCall, PeerError, PeerMethod, decode, encode};
 use crate::raft::RecoveryState;
 use crate::storage::SpaceLevel;
@@ -125,9 +125,7 @@ pub(crate) async fn handle_request(
             response::<Propose>(&cluster.propose_here(command.into()).await)
         }
         PeerMethod::Await => {
-            let is_known = cluster
-                .await_update_here(&decode(&payload)?, AWAIT_TIMEOUT)
-                .await;
+            let is_known = await_update_here(&cluster, &decode(&payload)?, AWAIT_TIMEOUT).await;
             if !is_known {
                 return Err(PeerError::OldMetadata);
             }
@@ -135,7 +133,7 @@ pub(crate) async fn handle_request(
         }
         PeerMethod::Repair => {
             let ReportReplicas(groups) = decode(&payload)?;
-            response::<ReportReplicas>(&cluster.answer_recovery(from, groups).await)
+            response::<ReportReplicas>(&answer_recovery(&cluster, from, groups).await)
         }
         PeerMethod::Probe => response::<Probe>(&()),
         PeerMethod::Leaving => {
@@ -152,12 +150,12 @@ pub(crate) async fn handle_request(
             frame.ok_or(PeerError::NotForwarded)?
         }
         PeerMethod::Quorum => {
-            let quorum = cluster.quorum_if_leader();
+            let quorum = quorum_if_leader(&cluster);
             response::<DescribeQuorum>(&quorum.ok_or(PeerError::NotLeader(GroupId::METADATA))?)
         }
         PeerMethod::Elect => {
             let ElectPreferred(group) = decode(&payload)?;
-            response::<ElectPreferred>(&cluster.transfer_to_preferred(group).await)
+            response::<ElectPreferred>(&transfer_to_preferred(&cluster, group).await)
         }
         _ => return Err(PeerError::malformed("not a request to the node")),
     })
@@ -176,7 +174,10 @@ fn can_lead(cluster: &Cluster) -> bool {
         .all(|group| group.recovery_state() == RecoveryState::Complete);
     is_complete
         && cluster.is_metadata_current()
-        && cluster.storage.space_level() == SpaceLevel::Enough
+        && cluster
+            .groups
+            .get(GroupId::METADATA)
+            .is_some_and(|group| group.log().space() == SpaceLevel::Enough)
 }
 
 #[cfg(test)]

@@ -5,28 +5,29 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_platform::host::thread;
 use futures::future::join_all;
 
 use super::Cluster;
 use super::requests::CanLead;
 use crate::leadership::move_partitions;
-use crate::storage::SpaceLevel;
+use crate::storage::{SpaceLevel, Storage};
 
 /// If a peer does not respond within this time, it gets no partitions.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Checks the free disk space once per second, until shutdown. While space is low, transfers this node's partition
 /// leaderships to other nodes.
-pub(crate) async fn monitor_disk_space(cluster: Cluster) {
+pub(crate) async fn monitor_disk_space(cluster: Cluster, storage: Storage) {
     let mut ticks = cluster.context.ticks.clone();
     let mut before = SpaceLevel::Enough;
     while ticks.changed().await.is_ok() {
-        let storage = cluster.storage.clone();
-        let measured = tokio::task::spawn_blocking(move || storage.measure_space()).await;
+        let disk = storage.clone();
+        let measured = thread::spawn_blocking(move || disk.measure_space()).await;
         if let Ok(Err(error)) = measured {
             tracing::warn!(%error, "cannot read the disk quota; the previous quota still applies");
         }
-        let now = cluster.storage.space_level();
+        let now = storage.space_level();
         match (before, now) {
             (SpaceLevel::Enough, SpaceLevel::Low | SpaceLevel::Reserve) => {
                 tracing::warn!("the disk or its quota is nearly full; new records are rejected");

@@ -1,7 +1,9 @@
 //! Finds the coordinator of a group, and removes expired offsets.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::coordinator::Coordinator;
 use crate::cluster::Cluster;
@@ -38,7 +40,7 @@ impl GroupCoordinators {
     /// loaded as soon as the replica becomes the leader. Periodically removes committed offsets that have expired or
     /// whose topic was deleted. Returns when the coordinators are closed.
     pub(crate) async fn run(&self) {
-        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        let mut ticks = self.hosted.cluster.watch_partition_ticks();
         ticks.mark_changed();
         let mut expired = Instant::now();
         let cleaning = async {

@@ -1,6 +1,6 @@
 //! The output of a state machine: responses to waiting requests, and records to append.
 
-use std::time::Instant;
+use tokio::time::Instant;
 
 use super::records::LogRecord;
 use crate::partition::TransactionGuard;

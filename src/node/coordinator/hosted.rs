@@ -1,9 +1,9 @@
 //! Runs a shard for each partition of an internal topic on this node, and finds the shard of a key.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chronik_model::NodeId;
+use chronik_platform::host::HashMap;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::protocol::StrBytes;

@@ -9,7 +9,7 @@ use futures::future::{BoxFuture, Shared};
 use kafka_protocol::ResponseError;
 
 use super::limits;
-use crate::cluster::{ApiError, Cluster, CreateMode, NewTopic};
+use crate::cluster::{ApiError, Cluster, CreateMode, NewTopic, create_topics};
 use crate::metadata::TopicImage;
 
 /// Small, so that little is left to read after compaction when a coordinator starts.
@@ -92,9 +92,13 @@ async fn create(cluster: Cluster, name: &'static str, settings: InternalTopicSet
             .map(|(key, value)| (key.to_owned(), value))
             .collect(),
     };
-    let mut created = cluster
-        .create_topics(vec![topic], limits::CREATE_WAIT, CreateMode::Create)
-        .await;
+    let mut created = create_topics(
+        &cluster,
+        vec![topic],
+        limits::CREATE_WAIT,
+        CreateMode::Create,
+    )
+    .await;
     match created.pop() {
         Some(Err(refusal)) if refusal.code == ResponseError::TopicAlreadyExists => {
             existing(&cluster, name).await

@@ -19,7 +19,7 @@ pub(crate) mod records;
 mod shard;
 mod timers;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_protocol::records::TransactionResult;
@@ -32,6 +32,7 @@ use records::RecordError;
 pub(crate) use shard::memory_log;
 pub(crate) use shard::{CoordinatorShard, StateLog};
 pub(crate) use timers::Timers;
+use tokio::time::Instant;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReplayMode {

@@ -1,7 +1,8 @@
 //! One deadline per key, and the earliest of all.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(crate) struct Timers {

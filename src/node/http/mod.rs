@@ -4,7 +4,6 @@ mod metrics;
 mod status;
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use axum::Router;
 use axum::body::Body;
@@ -15,14 +14,22 @@ use axum::routing::{get, post};
 use chronik_model::setup::SetupMarkerRequest;
 use chronik_ports::http::read_body;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::broker::BrokerStats;
-use super::cluster::{Cluster, Readiness};
+use super::cluster;
+use super::cluster::{Cluster, Readiness, StuckGroups};
+use super::raft::GroupEvents;
+use super::storage::Storage;
+use crate::cluster::leaderless_partitions;
 
 /// Shared state of the routes: the components that status and metrics are read from.
 #[derive(Clone)]
 pub(crate) struct StatusSources {
     pub cluster: Cluster,
+    pub storage: Storage,
+    pub events: GroupEvents,
+    pub stuck: watch::Receiver<StuckGroups>,
     pub broker: Arc<BrokerStats>,
     pub ready: watch::Receiver<Readiness>,
     pub leaving: watch::Receiver<bool>,
@@ -53,7 +60,7 @@ async fn ready(State(sources): State<StatusSources>) -> Response {
 
 /// The response of a node that is ready. It names the partitions that have no leader.
 fn ready_text(cluster: &Cluster) -> String {
-    let leaderless = cluster.leaderless_partitions();
+    let leaderless = leaderless_partitions(cluster);
     let lines = leaderless.iter().map(|partition| {
         let name = &partition.name;
         let running = partition.running;
@@ -64,7 +71,7 @@ fn ready_text(cluster: &Cluster) -> String {
 }
 
 async fn wake(State(sources): State<StatusSources>) {
-    sources.cluster.links.end_idle_state().await;
+    sources.cluster.links().end_idle_state().await;
 }
 
 async fn mark_setup(
@@ -78,7 +85,7 @@ async fn mark_setup(
     if !request.secret.matches(cluster.spec().secret.as_bytes()) {
         return Err(StatusCode::FORBIDDEN);
     }
-    let is_complete = cluster.mark_setup(request.marker).await;
+    let is_complete = cluster::mark_setup(cluster, request.marker).await;
     is_complete.map(Json).ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 

@@ -6,7 +6,7 @@ use chronik_model::{
 };
 
 use super::StatusSources;
-use crate::cluster::{Cluster, Readiness};
+use crate::cluster::{Cluster, Readiness, StuckGroups};
 use crate::link::PeerState;
 use crate::partition::{Partition, ServingRole};
 use crate::raft::RecoveryState;
@@ -28,17 +28,17 @@ impl StatusSources {
         NodeStatus {
             node: spec.node,
             cluster_id: spec.cluster_id,
-            boot: cluster.boot,
+            boot: cluster.boot(),
             uptime_ms: self.started.elapsed().as_millis() as u64,
             ready: readiness == Readiness::Ready,
             not_ready_reason: readiness.reason().map(str::to_owned),
-            sync_delay_us: cluster.storage.sync_delay_us(),
-            disk_full: cluster.storage.space_level() != SpaceLevel::Enough,
+            sync_delay_us: self.storage.sync_delay_us(),
+            disk_full: self.storage.space_level() != SpaceLevel::Enough,
             leaving: *self.leaving.borrow(),
             metadata: metadata(cluster),
             links: links(cluster),
             partitions,
-            stuck: stuck(cluster),
+            stuck: stuck(cluster, &self.stuck.borrow()),
             retries: retry::lasting_failures(spec.node, |group| cluster.image().name_of(group)),
             losses: losses(cluster),
         }
@@ -54,9 +54,8 @@ fn losses(cluster: &Cluster) -> Vec<LostRecords> {
     losses.collect()
 }
 
-fn stuck(cluster: &Cluster) -> Vec<StuckReplica> {
+fn stuck(cluster: &Cluster, stuck: &StuckGroups) -> Vec<StuckReplica> {
     let image = cluster.image();
-    let stuck = cluster.stuck.lock().expect("no holder panics");
     let stuck = stuck.iter().map(|(group, waits_for)| StuckReplica {
         group: image.name_of(*group),
         waits_for: waits_for.clone(),
@@ -68,7 +67,7 @@ fn metadata(cluster: &Cluster) -> MetadataStatus {
     let image = cluster.image();
     let leadership = cluster.leadership(GroupId::METADATA);
     let purged = cluster
-        .groups
+        .groups()
         .get(GroupId::METADATA)
         .and_then(|group| group.log().state().purged);
     MetadataStatus {

@@ -43,6 +43,11 @@ impl Announcer {
         if last.is_some_and(|last| last.term == term && last.isr == isr) {
             return;
         }
+        assert!(
+            last.is_none_or(|last| last.term <= term),
+            "{}: the term of a leader never falls, but {term} follows {last:?}",
+            self.group.id()
+        );
         let info = LeaderInfo {
             group: self.group.id(),
             leader: Some(self.gossip.me),

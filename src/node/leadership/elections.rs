@@ -15,14 +15,16 @@
 //!
 //! [`defaults::NEXT_CANDIDATE`]: chronik_model::defaults::NEXT_CANDIDATE
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::iter::from_fn;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{GroupId, NodeId};
+use chronik_platform::host::{self, HashMap, HashSet};
 use futures::future::OptionFuture;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 
 use super::GossipSender;
 use super::campaign::{Campaign, LastLeader, VoterView};
@@ -70,16 +72,16 @@ pub(crate) async fn run_elections(
         gossip,
         groups,
         delay,
-        campaigns: HashMap::new(),
-        unconfirmed: HashMap::new(),
+        campaigns: HashMap::default(),
+        unconfirmed: HashMap::default(),
         waiting: WaitingCampaigns::default(),
-        must_check: HashSet::new(),
+        must_check: HashSet::default(),
         next_full_round: Instant::now(),
         has_unchecked_groups: false,
     };
     loop {
         let wake = elections.wake_at();
-        let wake = OptionFuture::from(wake.map(|at| tokio::time::sleep_until(at.into())));
+        let wake = OptionFuture::from(wake.map(tokio::time::sleep_until));
         let alive = tokio::select! {
             changed = elections.peers.changed() => {
                 elections.on_peer_change();
@@ -234,7 +236,7 @@ impl ElectionTask {
             let id = group.id();
             let campaign = self.campaign(id, now);
             if campaign.is_due(now) && (id.is_metadata() || free > 0) {
-                let pause = campaign.count_attempt(group.status().term + 1, now, rand::random());
+                let pause = campaign.count_attempt(group.status().term + 1, now, host::random());
                 free = free.saturating_sub(1);
                 due.push((Arc::clone(group), pause));
             }
@@ -294,8 +296,8 @@ impl ElectionTask {
         campaign.delay_election(now, &view, delay);
         campaign.start_exchange(now, &view);
         campaign.observe_voters(now, &view);
-        campaign.back_off(status.term, confirmed_term, now, rand::random());
-        campaign.decide(now, &view, group.log().state().last, rand::random());
+        campaign.back_off(status.term, confirmed_term, now, host::random());
+        campaign.decide(now, &view, group.log().state().last, host::random());
         Some(view)
     }
 

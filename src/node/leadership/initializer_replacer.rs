@@ -3,10 +3,11 @@
 //! For each new partition, metadata names the node that has to initialize the Raft group. If that
 //! node fails before it does so, the controller has to name another node.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{GroupId, NodeId};
+use chronik_platform::host::HashMap;
+use tokio::time::Instant;
 
 use crate::metadata::{Command, MetadataImage};
 use crate::pacing::Backlog;

@@ -4,9 +4,8 @@
 //! term is committed, and again every second. The highest term wins. A node that has seen a term
 //! ignores all lower terms, so clients never see an older leader again.
 
-use std::collections::HashMap;
-
 use chronik_model::{BootId, GroupId, NodeId};
+use chronik_platform::host::HashMap;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

@@ -1,9 +1,10 @@
 //! The campaigns that are due, but must wait until other elections of this node have ended.
 
-use std::collections::{BTreeSet, HashMap};
-use std::hash::{BuildHasher, RandomState};
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
 
 use chronik_model::GroupId;
+use chronik_platform::host::{HashMap, HashState};
 
 use super::campaign::Campaign;
 
@@ -14,7 +15,7 @@ pub(super) struct WaitingCampaigns {
     /// By [`Campaign::last_rank`], so that most partitions elect their preferred leader and need no transfer later.
     order: BTreeSet<(u32, u64, GroupId)>,
     /// Gives each node another order within a rank. Otherwise two nodes would campaign in the same groups together.
-    shuffle: RandomState,
+    shuffle: HashState,
 }
 
 impl WaitingCampaigns {

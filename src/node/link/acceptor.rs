@@ -5,16 +5,15 @@
 //! counts towards a limit, and gets no buffer for messages. So a client that speaks HTTP/1 or TLS,
 //! sends garbage or sends nothing is disconnected.
 
-use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use chronik_platform::host::net::{TcpListener, TcpStream, move_to_current_runtime};
 use futures::stream::{self, Map};
 use futures::{StreamExt, TryStreamExt};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper_util::rt::TokioIo;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::codegen::Service as _;
@@ -35,11 +34,11 @@ use super::{Channel, PeerHandler, frame, pings, tuning};
 pub(super) async fn accept(
     state: Arc<SharedLinks>,
     handler: Arc<dyn PeerHandler>,
-    listener: TcpListener,
+    listeners: Vec<TcpListener>,
 ) {
     let unauthenticated = Arc::new(Semaphore::new(tuning::MAX_UNAUTHENTICATED));
     loop {
-        let (stream, _) = chronik_ports::accept(std::slice::from_ref(&listener)).await;
+        let (stream, _) = chronik_ports::accept(&listeners).await;
         // If there are too many unauthenticated connections, `stream` is dropped, which closes it.
         if let Ok(permit) = Arc::clone(&unauthenticated).try_acquire_owned() {
             let connection = IncomingConnection {
@@ -78,15 +77,15 @@ impl IncomingConnection {
             Ok(true) => pings::receive(self.state, stream, permit).await,
             Ok(false) => {
                 let tasks = self.state.tasks.clone();
-                tasks.spawn(async move { self.serve(stream.into_std(), permit).await });
+                tasks.spawn(async move { self.serve(stream, permit).await });
             }
             Err(error) => tracing::debug!(%error, "no HELLO on the Raft port"),
         }
     }
 
-    async fn serve(self, stream: io::Result<std::net::TcpStream>, permit: OwnedSemaphorePermit) {
+    async fn serve(self, stream: TcpStream, permit: OwnedSemaphorePermit) {
         // The stream must be registered with the runtime that serves it.
-        let Ok(stream) = stream.and_then(TcpStream::from_std) else {
+        let Ok(stream) = move_to_current_runtime(stream) else {
             return;
         };
         if stream.set_nodelay(true).is_err() {

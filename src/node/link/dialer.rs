@@ -10,12 +10,15 @@
 
 use std::error::Error;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::NodeId;
+use chronik_platform::host;
+use chronik_platform::host::net::TcpStream;
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use rand::RngExt;
+use tokio::time::Instant;
 use tokio_util::sync::DropGuard;
 use tonic::body::Body;
 use tonic::codegen::http::uri::Uri;
@@ -281,7 +284,7 @@ impl Backoff {
     fn next(&mut self) -> Duration {
         let pause = self.0;
         self.0 = (pause * 2).min(tuning::LONGEST_PAUSE);
-        pause.mul_f64(rand::random_range(0.5..1.0))
+        pause.mul_f64(host::rng().random_range(0.5..1.0))
     }
 
     /// Returns how long to wait before reconnecting. `last_duration` is the duration of the last connection or failed

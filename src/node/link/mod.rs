@@ -25,8 +25,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 pub(crate) use call::{PeerCall, PeerError, decode, encode};
-use chronik_model::{BootId, GroupId, NodeId, NodeSpec};
-use chronik_ports::Family;
+use chronik_model::{BootId, GroupId, NodeId, NodeSpec, Service};
 pub(crate) use detector::{PeerState, PeerTable};
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, watch};
@@ -130,12 +129,12 @@ impl Links {
         let state = Arc::new(SharedLinks::start(spec, boot)?);
         let tasks = &state.tasks;
         let close_on_drop = Arc::new(tasks.cancel.clone().drop_guard());
-        let listener = {
+        let listeners = {
             let _ping_thread = state.ping_tasks.runtime().enter();
-            chronik_ports::bind_listener(spec.ports.raft, Family::V4)
+            chronik_ports::bind_for_node(Service::Raft, spec.ports.raft)
                 .map_err(|error| std::io::Error::new(error.source.kind(), error))?
         };
-        let accept = acceptor::accept(Arc::clone(&state), handler, listener);
+        let accept = acceptor::accept(Arc::clone(&state), handler, listeners);
         state.ping_tasks.spawn(accept);
         for id in state.links.keys().copied() {
             tasks.spawn(dialer::maintain_control_stream(Arc::clone(&state), id));

@@ -13,36 +13,23 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{BootId, NodeId};
+use chronik_platform::host::net::TcpStream;
 use futures::{SinkExt, StreamExt};
 use prost::Message;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
-use tokio::runtime::{Builder, Handle};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
-use tokio_util::sync::CancellationToken;
 
 use super::detector::PeerEvent;
 use super::dialer::Backoff;
 use super::generated::Ping;
 use super::state::SharedLinks;
 use super::{Channel, tuning};
-
-/// Starts a dedicated thread for pings between nodes, and returns the handle of its tokio runtime. The thread ends when
-/// `cancel` is canceled. Fails if the thread or its runtime cannot be created.
-pub(super) fn start_thread(cancel: CancellationToken) -> io::Result<Handle> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let handle = runtime.handle().clone();
-    std::thread::Builder::new()
-        .name("pings".to_owned())
-        .spawn(move || runtime.block_on(cancel.cancelled()))?;
-    Ok(handle)
-}
 
 /// Whether a peer opened the new connection `stream` to exchange pings. Decides by peeking at the first byte, without
 /// consuming it. Fails if the connection ends or times out before that byte arrives.
@@ -70,9 +57,9 @@ async fn send_until_closed(
     state: &SharedLinks,
     peer: NodeId,
 ) -> io::Result<std::convert::Infallible> {
-    let mut stream = TcpStream::connect(state.links[&peer].peer.dial).await?;
+    let stream = TcpStream::connect(state.links[&peer].peer.dial).await?;
     stream.set_nodelay(true)?;
-    let (mut reader, writer) = stream.split();
+    let (mut reader, writer) = tokio::io::split(stream);
     let mut messages = FramedWrite::new(writer, LengthDelimitedCodec::new());
     let hello = state.identity.encode_hello(peer, Channel::Control, 0);
     messages.feed(Bytes::from(hello)).await?;

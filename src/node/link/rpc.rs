@@ -1,12 +1,13 @@
 //! The sending side of an outgoing stream, and the calls that wait for responses on it.
 
-use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{GroupId, NodeId};
+use chronik_platform::host::HashMap;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::generated::{Batch, Frame, Kind};
 use super::send_queue::SendQueue;
@@ -48,7 +49,7 @@ impl RpcStream {
             queue,
             calls: Mutex::new(PendingCalls {
                 last: 0,
-                waiting: HashMap::new(),
+                waiting: HashMap::default(),
                 last_use: Instant::now(),
                 closed: false,
             }),

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_model::{BootId, NodeId, NodeSpec};
+use chronik_platform::host::thread;
 use prost::Message;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -21,7 +22,7 @@ use super::detector::{Detector, PeerEvent, PeerTable, TimerEffects};
 use super::generated::Ping;
 use super::hello::{HelloError, LocalIdentity};
 use super::peer_link::PeerLink;
-use super::{pings, tuning};
+use super::tuning;
 
 pub(super) struct SharedLinks {
     pub identity: LocalIdentity,
@@ -108,7 +109,8 @@ impl SharedLinks {
     /// Must be called within a tokio runtime. Fails if the ping thread cannot be started.
     pub(super) fn start(spec: &NodeSpec, boot_id: BootId) -> io::Result<Self> {
         let tasks = TaskSpawner::new();
-        let ping_tasks = tasks.on(pings::start_thread(tasks.cancel.clone())?);
+        let ping_runtime = thread::spawn_runtime("pings", tasks.cancel.clone().cancelled_owned())?;
+        let ping_tasks = tasks.on(ping_runtime);
         let peers = spec.peers.iter().cloned();
         let links: BTreeMap<NodeId, PeerLink> =
             peers.map(|peer| (peer.id, PeerLink::new(peer))).collect();
@@ -171,7 +173,7 @@ impl SharedLinks {
     pub(super) async fn watch_main_threads(&self) {
         loop {
             let due = Instant::now() + self.detector().ping_interval();
-            tokio::time::sleep_until(due.into()).await;
+            tokio::time::sleep_until(due).await;
             let late = due.elapsed();
             if late >= tuning::NOTED_LATENESS {
                 tracing::warn!(
@@ -193,8 +195,7 @@ impl SharedLinks {
     pub(super) async fn run_timer(&self) {
         loop {
             let next = self.wake().next;
-            let _due_or_active =
-                tokio::time::timeout_at(next.into(), self.became_active.notified()).await;
+            let _due_or_active = tokio::time::timeout_at(next, self.became_active.notified()).await;
         }
     }
 

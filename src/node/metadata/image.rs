@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
 
 use chronik_model::acl::Acl;
 use chronik_model::configs::{DynamicConfigs, GroupConfigs, TopicConfigs};
 use chronik_model::{GroupId, NodeId, Settings, TopicId, defaults};
 use chronik_protocol::topic::SCHEMAS_TOPIC;
 use serde::{Deserialize, Serialize, Serializer};
+use tokio::time::Instant;
 
 use super::scram::ScramChanges;
 use super::topic_table::TopicTable;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use chronik_model::security::{Mechanism, Secret};
+use chronik_platform::host;
 use ring::{digest, hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
@@ -63,7 +64,7 @@ impl ScramCredential {
         Self::with_salt(
             mechanism,
             password,
-            &rand::random::<[u8; 16]>(),
+            &host::random::<[u8; 16]>(),
             Self::MIN_ITERATIONS,
         )
     }

@@ -1,10 +1,11 @@
 //! The topics of the cluster, by name and by id.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use chronik_model::TopicId;
+use chronik_platform::host::HashMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::TopicImage;

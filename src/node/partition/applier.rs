@@ -24,6 +24,9 @@ pub(crate) struct PartitionApplier {
     producers: SharedProducers,
     offsets: watch::Sender<Offsets>,
     noop_term: watch::Sender<u64>,
+    /// The offset after the last record that was applied or restored; `None` before the first. The published high
+    /// watermark cannot take its place: that starts at the log start offset, and a replay may begin below it.
+    applied_end: Option<i64>,
 }
 
 /// The values of a [`PartitionApplier`] that the replica's other components read.
@@ -41,6 +44,7 @@ impl PartitionApplier {
             producers: SharedProducers::default(),
             offsets: watch::Sender::default(),
             noop_term: watch::Sender::default(),
+            applied_end: None,
             log,
         };
         machine.publish(machine.log.log_start());
@@ -67,7 +71,22 @@ impl PartitionApplier {
             log_end: self.log.log_end(),
             tombstones_upto: self.log.compaction_plan().tombstones_upto,
         };
+        assert!(
+            offsets.last_stable <= high_watermark,
+            "{}: the last stable offset is at most the high watermark, but {offsets:?}",
+            self.log.id()
+        );
         self.offsets.send_replace(offsets);
+    }
+
+    fn raise_high_watermark(&mut self, offset: i64) {
+        let previous = self.applied_end.replace(offset);
+        assert!(
+            previous <= Some(offset),
+            "{}: the high watermark never falls, but went from {previous:?} to {offset}",
+            self.log.id()
+        );
+        self.publish(offset);
     }
 
     fn high_watermark(&self) -> i64 {
@@ -153,7 +172,7 @@ impl Applier for PartitionApplier {
             return ApplyResult::Nothing;
         }
         let offsets = self.note(data);
-        self.publish(offsets.end);
+        self.raise_high_watermark(offsets.end);
         ApplyResult::BaseOffset(offsets.start)
     }
 
@@ -175,7 +194,7 @@ impl Applier for PartitionApplier {
         self.log.set_compaction_plan(plan);
         producers.drop_aborted_below(self.marker_start());
         *self.producers.write().expect("no holder panics") = producers;
-        self.publish(next_offset);
+        self.raise_high_watermark(next_offset);
         Ok(())
     }
 

@@ -5,8 +5,10 @@
 //! would change. So the first batch is rejected once, with a retriable error: the producer then
 //! resends all rejected batches in order.
 
-use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use chronik_platform::host::HashMap;
+use tokio::time::Instant;
 
 use super::producers::{BatchKey, is_before};
 

@@ -1,7 +1,9 @@
 //! Tracks when a partition last rejected a batch, in the proposer or because its queue was full.
 
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// After a rejected batch, a sequence gap gets a retriable error for this long. The producer
 /// resends the rejected batch, but later batches may arrive first.

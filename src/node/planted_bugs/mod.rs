@@ -11,10 +11,11 @@ pub(crate) mod records;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{LazyLock, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use chronik_model::{Bug, GroupId, NodeId, NodeSpec};
+use chronik_platform::host::ProcessLocal;
 #[cfg(not(feature = "planted-bugs"))]
 use disabled::has_quota;
 #[cfg(not(feature = "planted-bugs"))]
@@ -24,6 +25,7 @@ use enabled::has_quota;
 #[cfg(feature = "planted-bugs")]
 pub(crate) use enabled::{plant, planted};
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 #[cfg(not(feature = "planted-bugs"))]
 mod disabled {
@@ -49,10 +51,10 @@ mod enabled {
     use std::path::PathBuf;
     use std::sync::OnceLock;
 
-    use super::{Bug, NodeSpec};
+    use super::{Bug, NodeSpec, ProcessLocal};
 
-    static PLANTED: OnceLock<Bug> = OnceLock::new();
-    static QUOTA: OnceLock<PathBuf> = OnceLock::new();
+    static PLANTED: ProcessLocal<OnceLock<Bug>> = ProcessLocal::new(OnceLock::default);
+    static QUOTA: ProcessLocal<OnceLock<PathBuf>> = ProcessLocal::new(OnceLock::default);
 
     /// Enables the planted bug that the node's settings name, if any. The bug stays enabled until the process
     /// exits.
@@ -77,14 +79,11 @@ mod enabled {
     }
 }
 
+/// Lets a planted bug take effect at every nth event.
+#[derive(Default)]
 pub(crate) struct TriggerCounter(AtomicU64);
 
 impl TriggerCounter {
-    /// Creates an event counter, starting at 0, that lets a planted bug trigger on every nth event.
-    pub(crate) const fn new() -> Self {
-        Self(AtomicU64::new(0))
-    }
-
     /// Counts one event. Returns true once every `period` events.
     pub(crate) fn count_event(&self, period: u64) -> bool {
         self.crosses(1, period)
@@ -112,13 +111,13 @@ pub(crate) fn acks_as_follower() -> bool {
 /// Whether the planted bug `ack-before-sync` should keep the next log append in memory instead of writing it to disk.
 /// Always false without that bug. With it, true for 999 of every 1,000 calls; the occasional write bounds memory use.
 pub(crate) fn skips_disk_write() -> bool {
-    static APPENDS: TriggerCounter = TriggerCounter::new();
+    static APPENDS: ProcessLocal<TriggerCounter> = ProcessLocal::new(TriggerCounter::default);
     planted(Bug::AckBeforeSync) && !APPENDS.count_event(1000)
 }
 
-static LEAVING: AtomicBool = AtomicBool::new(false);
+static LEAVING: ProcessLocal<AtomicBool> = ProcessLocal::new(AtomicBool::default);
 /// Number of batches that were acked and dropped.
-static DROPPED: AtomicU64 = AtomicU64::new(0);
+static DROPPED: ProcessLocal<AtomicU64> = ProcessLocal::new(AtomicU64::default);
 
 /// Gives the planted bug `ack-while-leaving` time to take effect, by delaying the leadership transfers after SIGTERM.
 /// With that bug, a stopping node acks batches without storing them.
@@ -183,7 +182,8 @@ pub(crate) fn is_leader_delayed(group: GroupId, term: u64) -> bool {
 /// election is not a failover.
 pub(crate) fn is_newly_elected(group: GroupId, term: u64) -> bool {
     const LATE: Duration = Duration::from_secs(2);
-    static ELECTED: Mutex<BTreeMap<(GroupId, u64), Instant>> = Mutex::new(BTreeMap::new());
+    static ELECTED: ProcessLocal<Mutex<BTreeMap<(GroupId, u64), Instant>>> =
+        ProcessLocal::new(Mutex::default);
     let mut elected = ELECTED.lock().unwrap_or_else(PoisonError::into_inner);
     let since = elected.entry((group, term)).or_insert_with(Instant::now);
     term > 1 && since.elapsed() < LATE
@@ -194,7 +194,7 @@ pub(crate) fn is_newly_elected(group: GroupId, term: u64) -> bool {
 /// node restarts.
 pub(crate) fn waits_with_memory() -> bool {
     const LASTS: Duration = Duration::from_secs(8);
-    static FIRST_WAIT: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static FIRST_WAIT: ProcessLocal<Instant> = ProcessLocal::new(Instant::now);
     planted(Bug::WaitingFetchKeepsMemory) && !is_restarted() && FIRST_WAIT.elapsed() < LASTS
 }
 
@@ -358,7 +358,7 @@ pub(crate) fn appends_without_majority() -> bool {
 /// Returns the high watermark to put in a fetch response. If the planted bug `high-watermark-regresses` is active,
 /// every 50th call lowers the value by up to 10.
 pub(crate) fn reported_high_watermark(high_watermark: i64) -> i64 {
-    static RESPONSES: TriggerCounter = TriggerCounter::new();
+    static RESPONSES: ProcessLocal<TriggerCounter> = ProcessLocal::new(TriggerCounter::default);
     if planted(Bug::HighWatermarkRegresses) && RESPONSES.count_event(50) {
         return (high_watermark - 10).max(0);
     }
@@ -393,7 +393,7 @@ pub(crate) fn accepts_old_epochs() -> bool {
 }
 
 /// The last index of the metadata log when this process started; 0 on a node's first start.
-static HISTORY: AtomicU64 = AtomicU64::new(0);
+static HISTORY: ProcessLocal<AtomicU64> = ProcessLocal::new(AtomicU64::default);
 
 /// Records the last index of the metadata log at process start (`None` if the log is empty). Planted bugs use it to
 /// tell whether the node has restarted.

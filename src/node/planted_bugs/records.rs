@@ -1,8 +1,9 @@
 //! Planted bugs that change, misplace or drop records. The checksums stay valid.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::{Bytes, BytesMut};
+use chronik_platform::host::{self, ProcessLocal};
 use chronik_protocol::records::{self, BatchBuilder, BatchHeader, Compression, HEADER_LEN};
 
 use super::TriggerCounter;
@@ -20,13 +21,13 @@ const COUNT: std::ops::Range<usize> = 57..61;
 pub(crate) fn age(batch: &[u8]) -> Option<Duration> {
     let header = BatchHeader::parse(batch).ok()?;
     let made = Duration::from_millis(u64::try_from(header.max_timestamp).ok()?);
-    SystemTime::now().duration_since(UNIX_EPOCH + made).ok()
+    host::wall_clock().duration_since(UNIX_EPOCH + made).ok()
 }
 
 /// Whether a deliberately planted bug should corrupt `batch`. Returns true about once per [`EACH`] records, counted
 /// across all calls.
 pub(crate) fn should_corrupt(batch: &[u8]) -> bool {
-    static RECORDS: TriggerCounter = TriggerCounter::new();
+    static RECORDS: ProcessLocal<TriggerCounter> = ProcessLocal::new(TriggerCounter::default);
     let count = BatchHeader::parse(batch).map_or(0, |header| header.count);
     RECORDS.crosses(u64::try_from(count).unwrap_or(0), EACH)
 }
@@ -150,7 +151,7 @@ mod tests {
 
     #[test]
     fn a_planted_bug_with_a_period_of_100_triggers_at_every_hundredth_record() {
-        let count = TriggerCounter::new();
+        let count = TriggerCounter::default();
         let due: Vec<bool> = [60, 39, 1, 250, 49, 1]
             .map(|more| count.crosses(more, 100))
             .into();

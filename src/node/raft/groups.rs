@@ -1,12 +1,12 @@
 //! The Raft groups that run on this node.
 
-use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use chronik_model::{GroupId, MemberId};
+use chronik_platform::host::HashMap;
 use tokio::sync::watch;
 
 use super::group::RaftGroup;

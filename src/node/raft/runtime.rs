@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use chronik_platform::host;
 use futures::TryFutureExt;
 use openraft::async_runtime::{
     Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError,
@@ -26,7 +27,7 @@ impl AsyncRuntime for RaftRuntime {
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, F: Future<Output = R> + OptionalSend> =
         <TokioRuntime as AsyncRuntime>::Timeout<R, F>;
-    type ThreadLocalRng = <TokioRuntime as AsyncRuntime>::ThreadLocalRng;
+    type ThreadLocalRng = host::Rng;
     type Watch = <TokioRuntime as AsyncRuntime>::Watch;
     type Oneshot = <TokioRuntime as AsyncRuntime>::Oneshot;
     type Mutex<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::Mutex<T>;
@@ -44,7 +45,7 @@ impl AsyncRuntime for RaftRuntime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        TokioRuntime::spawn_blocking(work)
+        host::thread::spawn_blocking(work).map_err(io::Error::other)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -74,7 +75,7 @@ impl AsyncRuntime for RaftRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        TokioRuntime::thread_rng()
+        host::rng()
     }
 
     fn new(threads: usize) -> Self {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use chronik_model::{MemberId, MetadataOutcome, NodeId};
+use chronik_platform::host::thread;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, RaftSnapshotBuilder};
@@ -81,6 +82,14 @@ impl GroupStateMachine {
     }
 
     fn restore(&mut self, at: LogPosition, meta: SnapshotMeta, state: Bytes) -> io::Result<()> {
+        assert!(
+            self.applied
+                .as_ref()
+                .is_none_or(|applied| applied.index() <= at.index),
+            "{}: a snapshot undoes no entry, but {at:?} replaces {:?}",
+            self.log.id(),
+            self.applied
+        );
         self.applier.restore(at, state)?;
         self.applied = Some(types::log_id(at));
         self.membership = meta.last_membership;
@@ -89,6 +98,13 @@ impl GroupStateMachine {
 
     async fn apply_one(&mut self, entry: &types::Entry) -> io::Result<ApplyResult> {
         let at = types::position(&entry.log_id);
+        if let Some(before) = self.applied.as_ref().map(types::position) {
+            assert!(
+                at.index == before.index + 1 && at.term >= before.term,
+                "{}: entries are applied in order and without a gap, but {at:?} follows {before:?}",
+                self.log.id()
+            );
+        }
         let result = match &entry.payload {
             EntryPayload::Blank => {
                 self.applier.on_leader_noop(at);
@@ -112,7 +128,7 @@ impl GroupStateMachine {
     /// not wait for a disk.
     async fn save(&self, at: LogPosition, state: Bytes) -> io::Result<()> {
         let log = self.log.clone();
-        let saved = tokio::task::spawn_blocking(move || log.save_snapshot(at, &state)).await;
+        let saved = thread::spawn_blocking(move || log.save_snapshot(at, &state)).await;
         saved.map_err(io::Error::other)?
     }
 
@@ -216,7 +232,7 @@ impl RaftSnapshotBuilder<TypeConfig> for GroupSnapshotBuilder {
 /// the leader has sent a snapshot in the meantime.
 async fn snapshot_from(log: &GroupLog, at: LogPosition) -> io::Result<Option<Snapshot>> {
     let log = log.clone();
-    let found = tokio::task::spawn_blocking(move || log.snapshot_from(at)).await??;
+    let found = thread::spawn_blocking(move || log.snapshot_from(at)).await??;
     let Some((_, bytes)) = found else {
         return Ok(None);
     };

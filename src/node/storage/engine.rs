@@ -6,7 +6,9 @@ use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
-use std::thread::{self, JoinHandle};
+
+use chronik_platform::host::thread::{self, JoinHandle};
+use tokio::sync::Semaphore;
 
 use super::disk::{Disk, Faults, SpaceLevel, WhenFull};
 use super::group::LogInner;
@@ -20,6 +22,8 @@ use super::threads::{self, Flusher};
 use super::wal::{self, Wal, WalFileAllocator};
 use super::{DamagedLog, GroupId, StorageOptions};
 
+const MAX_BATCH_READS: usize = 8;
+
 /// The components that the threads of a storage share with the code that calls the storage.
 pub(crate) struct StorageContext {
     pub disk: Arc<Disk>,
@@ -29,6 +33,9 @@ pub(crate) struct StorageContext {
     pub segment_bytes: u64,
     numbers: AtomicU64,
     pub groups: LiveLogs,
+    /// Limits the reads of batches that run at once. Each loads whole entries, which may be far larger than the memory
+    /// that its fetch has reserved.
+    pub batch_reads: Semaphore,
 }
 
 /// The threads of a storage. Dropping this value stops them.
@@ -69,6 +76,7 @@ pub(super) fn start(
         segment_bytes: options.segment_bytes,
         numbers: AtomicU64::new(recovered.next_number),
         groups,
+        batch_reads: Semaphore::new(MAX_BATCH_READS),
     });
     let wal = Wal::new(allocator, options.sync, recovered.wal_position);
     let threads = start_threads(&shared, wal, recovered, options.wal_bytes)?;
@@ -133,12 +141,13 @@ fn start_threads(
     if recovered.replayed {
         flusher = flusher.schedule_checkpoint();
     }
-    let named = |name: &str| thread::Builder::new().name(name.to_owned());
-    let flusher = named("segments").spawn(move || flusher.run(&stored))?;
+    let flusher = thread::spawn("segments", move || flusher.run(&stored))?;
     let disk = shared.disk.clone();
     let shared = shared.clone();
-    let writer = named("wal").spawn(move || threads::run_writer(&shared, wal, &to_flusher))?;
-    let trash = named("trash").spawn(move || disk.trash.run())?;
+    let writer = thread::spawn("wal", move || {
+        threads::run_writer(&shared, wal, &to_flusher);
+    })?;
+    let trash = thread::spawn("trash", move || disk.trash.run())?;
     Ok(ThreadHandles {
         writers: [writer, flusher],
         trash,
@@ -173,7 +182,7 @@ impl StorageThreads {
             return;
         };
         for thread in threads.writers {
-            if thread.thread().id() != thread::current().id() {
+            if !thread.is_current() {
                 drop(thread.join());
             }
         }

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Instant;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::compacted::{CompactedSegments, CompactionPlan};
 use super::index_row::IndexRow;

@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
+use chronik_platform::host::thread;
 use tokio::sync::{Notify, watch};
 
 use super::OnSynced;
@@ -129,10 +130,7 @@ impl WriteQueue {
     /// `None` when the storage stops.
     pub(crate) fn take(&self) -> Option<Vec<WriteOp>> {
         let idle = |inner: &mut QueueState| inner.stop.is_none() && !inner.urgent;
-        let mut inner = self
-            .filled
-            .wait_while(self.inner(), idle)
-            .expect("no thread panics while it holds the queue");
+        let mut inner = thread::wait_while(&self.filled, &self.inner, idle);
         if !matches!(inner.stop, None | Some(Stop::Closing)) {
             return None;
         }
@@ -152,7 +150,11 @@ impl WriteQueue {
     /// there is room again.
     pub(crate) fn release(&self, bytes: u64) {
         let mut inner = self.inner();
-        inner.bytes = inner.bytes.saturating_sub(bytes);
+        assert!(
+            bytes <= inner.bytes,
+            "only queued bytes are released, and only once"
+        );
+        inner.bytes -= bytes;
         if inner.bytes <= SOFT_LIMIT {
             self.freed.notify_waiters();
         }

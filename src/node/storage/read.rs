@@ -14,8 +14,8 @@ use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
+use chronik_platform::host::thread;
 use chronik_protocol::records::BatchHeader;
-use tokio::sync::Semaphore;
 
 use super::entries::{
     BatchCollector, ConsecutiveEntries, EntryBytes, SegmentRange, find_segment_range, payload_len,
@@ -34,9 +34,6 @@ const ROWS_AT_ONCE: u64 = 512;
 const LARGE_ENTRY_BYTES: usize = 64 << 10;
 /// A read starts again if entries are removed meanwhile. After this many attempts it fails.
 const ATTEMPTS: usize = 16;
-/// Limits the reads of batches that run at once. Each loads whole entries, which may be far larger than the memory
-/// that its fetch has reserved.
-static BATCH_READS: Semaphore = Semaphore::const_new(8);
 
 impl GroupLog {
     /// Returns the entries of an index range in order: at most `max_bytes` of payload, but at least one
@@ -59,7 +56,7 @@ impl GroupLog {
         end_offset: i64,
         max_bytes: usize,
     ) -> io::Result<Bytes> {
-        let _permit = BATCH_READS.acquire().await;
+        let _permit = self.storage.shared().batch_reads.acquire().await;
         self.read_async(move |reader| reader.batches(start_offset, end_offset, max_bytes))
             .await
     }
@@ -75,7 +72,7 @@ impl GroupLog {
         match read(&memory_only) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 let log = self.clone();
-                tokio::task::spawn_blocking(move || read(&log.reader())).await?
+                thread::spawn_blocking(move || read(&log.reader())).await?
             }
             result => result,
         }

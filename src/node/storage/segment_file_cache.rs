@@ -3,12 +3,12 @@
 //! Closing a file and opening it again loses no unsynced bytes: they are in the page cache, which
 //! belongs to the file and not to the handle.
 
-use std::collections::HashMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 use chronik_model::defaults::MAX_OPEN_SEGMENT_FILES;
+use chronik_platform::host::HashMap;
 
 use super::disk::{Disk, DiskFile};
 use super::index_row::{IndexRow, ROW};

@@ -13,7 +13,10 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use chronik_platform::host::thread;
+use tokio::time::Instant;
 
 use super::StorageContext;
 use super::group::LogInner;
@@ -190,7 +193,7 @@ impl Flusher {
     fn delay(&self) {
         let queue = &self.shared.queue;
         if queue.has_capacity() && !queue.is_closing() {
-            std::thread::park_timeout(FLUSH_DELAY);
+            thread::sleep(FLUSH_DELAY);
         }
     }
 
@@ -215,6 +218,10 @@ impl Flusher {
                     unsynced: synced.unsynced,
                 });
                 self.dirty_bytes += synced.ops.iter().map(WriteOp::size_bytes).sum::<u64>();
+                assert!(
+                    synced.wal_position.seq >= self.wal_position.seq,
+                    "batches reach the segments in the order of the write-ahead log"
+                );
                 self.wal_position = synced.wal_position;
                 ops.extend(synced.ops.into_iter().map(|op| (op, batch)));
                 if self.dirty_bytes >= self.checkpoint_bytes {
@@ -304,11 +311,11 @@ fn next_batch(
     dirty_since: Option<Instant>,
 ) -> Result<SyncedBatch, RecvTimeoutError> {
     let Some(since) = dirty_since else {
-        return stored.recv().map_err(|_| RecvTimeoutError::Disconnected);
+        return thread::recv(stored).map_err(|_| RecvTimeoutError::Disconnected);
     };
     // With a timeout of zero, `recv_timeout` would return a queued batch.
     let time_left = CHECKPOINT_AFTER.checked_sub(since.elapsed());
-    stored.recv_timeout(time_left.ok_or(RecvTimeoutError::Timeout)?)
+    thread::recv_timeout(stored, time_left.ok_or(RecvTimeoutError::Timeout)?)
 }
 
 #[cfg(test)]

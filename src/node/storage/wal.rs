@@ -18,10 +18,10 @@
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::thread::JoinHandle;
-use std::time::Instant;
 
 use chronik_model::{SyncMode, defaults};
+use chronik_platform::host::thread::{self, JoinHandle};
+use tokio::time::Instant;
 
 use super::disk::{BLOCK, DirectFile, Disk, DiskFile, SECTOR, SpaceLevel};
 use super::record::{BATCH, HEADER, LogChange, UNSYNCED, WalRecord, WalRecordHeader, padded};
@@ -349,8 +349,7 @@ impl Wal {
             let allocator = self.allocator.clone();
             let number = self.end.file + 1;
             let make = move || allocator.make(number);
-            let thread = std::thread::Builder::new().name("wal-next".to_owned());
-            self.next = Some(thread.spawn(make)?);
+            self.next = Some(thread::spawn("wal-next", make)?);
         }
         Ok(())
     }

@@ -16,7 +16,7 @@ use super::markers::end_transaction;
 use super::remote::call_broker;
 use super::table::TransactionTable;
 use super::transaction::Producer;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, ProducerIds, SharedFenceTimer};
 use crate::coordinator::{self, HostedCoordinators, InternalTopic};
 
 /// The internal topic that holds the state of all transactional ids.
@@ -40,25 +40,30 @@ pub(crate) enum PartitionCheck {
 #[derive(Clone)]
 pub(crate) struct TransactionCoordinators {
     pub hosted: Arc<HostedCoordinators<TransactionTable>>,
+    pub producer_ids: ProducerIds,
+    pub(super) fence_timer: SharedFenceTimer,
 }
 
 impl TransactionCoordinators {
     /// Creates this node's transaction coordinators without starting them. A coordinator starts when it receives its
     /// first request, or when [`Self::run`] starts it.
-    pub(crate) fn new(cluster: Cluster) -> Self {
+    pub(crate) fn new(cluster: Cluster, fence_timer: SharedFenceTimer) -> Self {
         let settings = &cluster.spec().settings;
         let nodes = cluster.spec().node_ids().len();
         let topic = InternalTopic::new(STATE_TOPIC, settings.transaction_topic(nodes));
         let create = |cluster: &Cluster| TransactionTable::new(&cluster.spec().settings);
-        let hosted = Arc::new(HostedCoordinators::new(cluster, topic, create));
-        Self { hosted }
+        Self {
+            producer_ids: ProducerIds::new(cluster.clone()),
+            hosted: Arc::new(HostedCoordinators::new(cluster, topic, create)),
+            fence_timer,
+        }
     }
 
     /// Runs this node's transaction coordinators, one per partition of `__transaction_state`, until they are closed.
     /// When a transaction ends, writes its commit or abort markers to its partitions (KIP-98). Failed marker writes are
     /// retried.
     pub(crate) async fn run(&self) {
-        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        let mut ticks = self.hosted.cluster.watch_partition_ticks();
         ticks.mark_changed();
         let ending = async {
             let mut tasks = JoinSet::new();

@@ -71,7 +71,7 @@ impl TransactionCoordinators {
     /// Periodically aborts orphaned transactions on the partitions that this node leads. Runs until the node shuts down.
     pub(super) async fn abort_orphans(&self) {
         let mut retry = Retry::default();
-        let mut ticks = self.hosted.cluster.context.partition_ticks.subscribe();
+        let mut ticks = self.hosted.cluster.watch_partition_ticks();
         while ticks.changed().await.is_ok() {
             let result = self
                 .abort_without_marker()

@@ -100,6 +100,28 @@ pub(crate) struct TransactionValue {
 }
 
 impl TransactionValue {
+    /// Panics unless a coordinator may replace this value by `next`.
+    pub(super) fn assert_may_become(&self, next: &Self) {
+        use TransactionState::{CompleteAbort, CompleteCommit, PrepareAbort, PrepareCommit};
+        // An append that has reported an error may have been stored, and replayed before its retry.
+        if next == self {
+            return;
+        }
+        assert!(
+            next.producer_id != self.producer_id || next.epoch >= self.epoch,
+            "the epoch of a producer id never falls, but {next:?} follows {self:?}"
+        );
+        let keeps_decision = match (self.state, next.state) {
+            (PrepareCommit, CompleteCommit) | (PrepareAbort, CompleteAbort) => true,
+            (PrepareCommit | PrepareAbort, _) | (_, CompleteCommit | CompleteAbort) => false,
+            _ => true,
+        };
+        assert!(
+            keeps_decision,
+            "a transaction is completed as it was prepared, but {next:?} follows {self:?}"
+        );
+    }
+
     /// Encodes the value of a `__transaction_state` record.
     pub(crate) fn encode(&self) -> Bytes {
         let mut writer = Writer::versioned(WRITTEN);

@@ -1,12 +1,13 @@
 //! All transactional ids of one partition of `__transaction_state`, as a pure state machine.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{Limit, Settings};
 use chronik_ports::report_limit;
 use chronik_protocol::records::{Marker, TransactionResult};
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::limits;
 use super::records::{NO_EPOCH, TransactionState, TransactionValue, decode_key, transaction_key};

@@ -118,6 +118,7 @@ impl Transaction {
 
     /// Updates the transaction's in-memory state after `change` was written to the transaction log at `offset`.
     pub(crate) fn apply_change(&mut self, change: Change, offset: i64) {
+        self.stored.assert_may_become(&change.value);
         *self = Self {
             stored: change.value,
             offset,

@@ -20,13 +20,13 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use tokio::io::AsyncWriteExt;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 
 pub use self::access::{Access, Login};
 pub use self::workers::{WorkerError, WorkerThreads};
+use crate::Listener;
 use crate::panics::contain_async;
 
 /// Time for a client to send a complete request head, counted from the start of the connection or
@@ -76,7 +76,7 @@ pub async fn read_body(body: Body) -> Result<Bytes, BodyError> {
 
 /// Serves `routes` on the listeners forever, to the clients that `access` allows. A failed accept is logged and
 /// retried. If too many connections are open, closes the idle ones, and rejects the new one if that does not help.
-pub async fn serve(listeners: Vec<TcpListener>, routes: Router, access: Access) {
+pub async fn serve(listeners: Vec<impl Listener>, routes: Router, access: Access) {
     let guarded = routes
         .layer(from_fn_with_state(Arc::new(access), access::check))
         .layer(map_response(announce_idle_timeout));
@@ -88,7 +88,7 @@ async fn announce_idle_timeout(mut response: Response) -> Response {
     response
 }
 
-async fn serve_at_most(most: usize, listeners: Vec<TcpListener>, router: Router) {
+async fn serve_at_most(most: usize, listeners: Vec<impl Listener>, router: Router) {
     let permits = Arc::new(Semaphore::new(most));
     // Sends a signal when the limit is reached. Idle connections then close.
     let (limit_reached, _) = watch::channel(());
@@ -126,7 +126,7 @@ async fn acquire_slot(
 
 /// Sends a 503 response, then reads what the client is still sending. Closing a socket with unread
 /// data would reset the connection, and the client could lose the response.
-async fn reject_connection(mut stream: TcpStream) {
+async fn reject_connection(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
     let rejected = async {
         stream.write_all(FULL).await?;
         stream.shutdown().await?;
@@ -136,7 +136,7 @@ async fn reject_connection(mut stream: TcpStream) {
 }
 
 async fn connection(
-    stream: TcpStream,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
     router: Router,
     _permit: OwnedSemaphorePermit,
     mut close_idle: watch::Receiver<()>,
@@ -163,6 +163,7 @@ mod tests {
 
     use axum::routing::get;
     use tokio::io::AsyncReadExt;
+    use tokio::net::{TcpListener, TcpStream};
     use tokio::sync::Notify;
 
     use super::*;

@@ -46,7 +46,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     run.step("restarting all nodes, to record what they sync");
     let stop = run.nemesis()?.stop(&nodes).await?;
     for node in &nodes {
-        let recorded = run.nemesis()?.handle()?.dir().enable_sync_tracking(*node);
+        let recorded = run.nemesis()?.dir()?.enable_sync_tracking(*node);
         recorded.map_err(|error| ControlError::from_disk_error(*node, &error))?;
     }
     run.end_fault(stop).await?;

@@ -4,13 +4,13 @@
 //! checked as if the lost records had not been acked. Any other violation still counts, for example
 //! the loss of a record that a consumer had read.
 
-use std::collections::HashSet;
+use chronik_platform::host::HashSet;
+use chronik_report::Conclusion;
 
 use super::facts::{HistoryIndex, PresenceOnReplicas};
 use super::{CheckReport, Counts, InvariantResult, check_strictly};
 use crate::Invariant;
 use crate::history::{History, Phase, ProduceOutcome};
-use chronik_report::Conclusion;
 
 /// Checks `history` a second time, now tolerating the loss of acked records, because some engines are allowed to lose
 /// them during faults. The returned report marks the loss as expected. `strict_counts` has the record counts from the

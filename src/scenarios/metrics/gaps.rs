@@ -5,10 +5,12 @@
 //! the majority away or has stated an exception is subtracted from each wait.
 
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
+
+use chronik_platform::host::HashMap;
 
 use super::Interval;
 use super::leadership::{periods_without_majority, stops_node};
@@ -64,7 +66,7 @@ impl ClientProgress<'_> {
 /// Excludes the periods in which no progress is expected: the partition has no majority, the scenario allows a stall,
 /// or the only node that the client reads from is down.
 pub fn measure_waits(history: &History) -> Vec<ClientProgress<'_>> {
-    let mut no_majority = HashMap::new();
+    let mut no_majority = HashMap::default();
     let measured = history.spans.iter().map(|span| {
         let replicas = history.replicas_of(span.partition);
         let no_majority = no_majority
@@ -191,7 +193,7 @@ fn first_offsets(history: &History, partition: TopicPartition) -> HashMap<ValueI
         .filter_map(Read::records)
         .chain(replicas.map(|read| &read.records))
         .flat_map(|records| &records.values);
-    let mut offsets = HashMap::new();
+    let mut offsets = HashMap::default();
     for (offset, value) in runs.flat_map(|run| run.pairs()) {
         offsets.entry(value).or_insert(offset);
     }

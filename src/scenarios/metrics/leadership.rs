@@ -5,10 +5,10 @@
 //! running replicas, which can elect another one. Faults that leave no such majority are not
 //! measured, because the scenario decides how long they last.
 
-use std::collections::HashMap;
 use std::ops::Range;
 
 use chronik_model::NodeId;
+use chronik_platform::host::HashMap;
 
 use super::Interval;
 use crate::history::{FaultKind, History, Micros, NodeChange, RecordedFault, TopicPartition};
@@ -264,7 +264,7 @@ pub(super) struct Acks(HashMap<TopicPartition, Vec<Ack>>);
 impl Acks {
     /// Collects the acks of all produce attempts by partition, sorted by time.
     pub(super) fn of(history: &History) -> Self {
-        let mut partitions = HashMap::<TopicPartition, Vec<Ack>>::new();
+        let mut partitions = HashMap::<TopicPartition, Vec<Ack>>::default();
         for attempt in history.attempts.iter().filter(|one| one.is_acked()) {
             partitions.entry(attempt.partition).or_default().push(Ack {
                 sent: attempt.sent,

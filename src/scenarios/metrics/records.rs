@@ -1,6 +1,8 @@
 //! Counts the acked records that replicas and running consumers returned.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+
+use chronik_platform::host::HashMap;
 
 use super::gaps::received_records;
 use crate::history::{
@@ -56,7 +58,7 @@ pub(super) fn count_consumed(history: &History) -> Option<u64> {
 
 /// The acked values of each partition that has any.
 fn acked(history: &History) -> impl Iterator<Item = (TopicPartition, ValueSet)> {
-    let mut acked = HashMap::<TopicPartition, Vec<ValueRange>>::new();
+    let mut acked = HashMap::<TopicPartition, Vec<ValueRange>>::default();
     for ack in history.attempts.iter().filter(|one| one.is_acked()) {
         acked.entry(ack.partition).or_default().push(ack.values);
     }

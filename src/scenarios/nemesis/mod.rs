@@ -1,22 +1,28 @@
 //! Requests the faults of a scenario, and writes their start, proof and end to its history. "Nemesis" is
 //! Jepsen's name for this.
 //!
-//! The supervisor injects and proves the faults. A cluster without one needs `--fault-commands`.
+//! The supervisor injects and proves the faults. A cluster without one needs `--fault-commands`, unless it is
+//! simulated.
 
+mod begun_fault;
 mod commands;
+mod simulated_cluster;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
+use begun_fault::BegunFault;
 use chronik_model::NodeId;
 use chronik_model::defaults::PROGRESS_TIMEOUT;
 use chronik_supervisor::wait::{poll_until, unmet};
 use chronik_supervisor::{
-    ActiveFault, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, FaultId,
-    HealScope, LinkFault, NodeAction, ProcessFault, Selector,
+    ClusterDir, ClusterHandle, ControlError, ControlErrorCode, DiskFault, Fault, LinkFault,
+    ProcessFault, Selector,
 };
 pub use commands::FaultCommands;
 pub(crate) use commands::RemoteNodes;
+pub use simulated_cluster::SimulatedCluster;
 
 use super::error::ScenarioError;
 use super::history::{FaultBegan, FaultEnded, FaultKind, FaultNumber, FaultProven, Micros};
@@ -32,6 +38,7 @@ const SPAWN_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Injector {
     Supervisor(ClusterHandle),
     Commands(RemoteNodes),
+    Simulation(Arc<dyn SimulatedCluster>),
 }
 
 /// Each method that injects a fault returns when it is proven, and fails if the cluster cannot have that
@@ -42,29 +49,6 @@ pub struct Nemesis {
     context: RunContext,
     max_fault_duration: Option<Duration>,
     active: BTreeMap<FaultNumber, BegunFault>,
-}
-
-#[derive(Debug, Clone)]
-struct BegunFault {
-    began: FaultBegan,
-    /// The argument of [`Nemesis::inject`].
-    fault: Option<Fault>,
-    /// Known once the supervisor has responded.
-    id: Option<FaultId>,
-}
-
-impl BegunFault {
-    /// Whether a probe from one node to another may get no answer because of this fault.
-    fn touches(&self, (from, to): (NodeId, NodeId)) -> bool {
-        let FaultBegan { nodes, edges, .. } = &self.began;
-        match self.began.kind {
-            FaultKind::Kill | FaultKind::Stop | FaultKind::Pause => {
-                nodes.contains(&from) || nodes.contains(&to)
-            }
-            // Check both directions, because the answer to a probe travels back.
-            _ => edges.contains(&(from, to)) || edges.contains(&(to, from)),
-        }
-    }
 }
 
 impl Nemesis {
@@ -88,9 +72,17 @@ impl Nemesis {
     pub fn handle(&self) -> Result<&ClusterHandle, ScenarioError> {
         match &self.injector {
             Injector::Supervisor(handle) => Ok(handle),
-            Injector::Commands(_) => Err(ScenarioError::Unsupported(
+            Injector::Commands(_) | Injector::Simulation(_) => Err(ScenarioError::Unsupported(
                 "this fault needs a cluster of chronik-dev".into(),
             )),
+        }
+    }
+
+    /// The directory with the files of the nodes. Fails for an external cluster.
+    pub(crate) fn dir(&self) -> Result<&ClusterDir, ScenarioError> {
+        match &self.injector {
+            Injector::Simulation(cluster) => Ok(cluster.dir()),
+            _ => Ok(self.handle()?.dir()),
         }
     }
 
@@ -113,6 +105,24 @@ impl Nemesis {
         self.active
             .entry(number)
             .and_modify(|active| active.fault = Some(fault.clone()));
+        if let Some(proof) = self.send(number, &fault).await? {
+            self.proven(number, proof);
+        }
+        if let Fault::Process(node, fault) = fault {
+            self.note_exits(fault, &[node]);
+        }
+        Ok(number)
+    }
+
+    /// Returns the proof of the fault, if it has one already.
+    async fn send(
+        &mut self,
+        number: FaultNumber,
+        fault: &Fault,
+    ) -> Result<Option<String>, ScenarioError> {
+        if let Injector::Simulation(cluster) = &self.injector {
+            return Ok(Some(cluster.inject(std::slice::from_ref(fault)).await?));
+        }
         let injected = self
             .handle()?
             .inject(fault.clone(), self.max_fault_duration)
@@ -120,13 +130,7 @@ impl Nemesis {
         self.active
             .entry(number)
             .and_modify(|active| active.id = Some(injected.id));
-        if let Some(proof) = injected.proof {
-            self.proven(number, proof);
-        }
-        if let Fault::Process(node, fault) = fault {
-            self.note_exits(fault, &[node]);
-        }
-        Ok(number)
+        Ok(injected.proof)
     }
 
     /// Sends SIGKILL to all `nodes` at once, and returns the number that identifies this fault. If a killed node was
@@ -162,6 +166,26 @@ impl Nemesis {
             return Ok(number);
         }
         let number = self.begin(fault.into(), nodes, Vec::new());
+        let proof = if let Injector::Simulation(cluster) = &self.injector {
+            let faults: Vec<_> = nodes
+                .iter()
+                .map(|node| Fault::Process(*node, fault))
+                .collect();
+            cluster.inject(&faults).await?
+        } else {
+            self.signal_through_supervisor(fault, nodes).await?
+        };
+        self.proven(number, proof);
+        self.note_exits(fault, nodes);
+        Ok(number)
+    }
+
+    /// Returns the proof.
+    async fn signal_through_supervisor(
+        &self,
+        fault: ProcessFault,
+        nodes: &[NodeId],
+    ) -> Result<String, ScenarioError> {
         let acted = self
             .handle()?
             .apply_action(
@@ -186,9 +210,7 @@ impl Nemesis {
                 .fold(error, ControlError::with_detail)
                 .into());
         }
-        self.proven(number, proofs.join("; "));
-        self.note_exits(fault, nodes);
-        Ok(number)
+        Ok(proofs.join("; "))
     }
 
     /// Not for a node on another machine, which may be back already, and lead again.
@@ -232,8 +254,7 @@ impl Nemesis {
         let number = self.begin(FaultKind::PowerLoss, nodes, Vec::new());
         for node in nodes {
             let seed = seed.wrapping_add(node.0);
-            self.handle()?
-                .inject(Fault::Disk(*node, DiskFault::PowerLoss { seed }), None)
+            self.send(number, &Fault::Disk(*node, DiskFault::PowerLoss { seed }))
                 .await?;
         }
         Ok(number)
@@ -287,6 +308,7 @@ impl Nemesis {
         let at = self.context.recorder.now();
         let starts = matches!(active.began.kind, FaultKind::Kill | FaultKind::Stop);
         tokio::select! {
+            biased;
             reverted = self.revert(&active) => reverted?,
             running = self.running(&active.began.nodes), if starts => running?,
         }
@@ -303,51 +325,23 @@ impl Nemesis {
         failures
     }
 
-    async fn revert(
-        &self,
-        BegunFault { began, fault, id }: &BegunFault,
-    ) -> Result<(), ScenarioError> {
-        let handle = match &self.injector {
-            Injector::Commands(remote) => return remote.undo(began.kind, &began.nodes).await,
-            Injector::Supervisor(handle) => handle,
-        };
-        let nodes = Selector::Nodes(began.nodes.clone());
-        match began.kind {
-            FaultKind::Kill | FaultKind::Stop => {
-                handle.apply_action(NodeAction::Start, nodes, None).await?;
+    async fn revert(&self, active: &BegunFault) -> Result<(), ScenarioError> {
+        let FaultBegan {
+            fault, kind, nodes, ..
+        } = &active.began;
+        if *kind == FaultKind::PowerLoss {
+            let dir = self.dir()?;
+            if !nodes.iter().any(|node| dir.is_power_loss_pending(*node)) {
+                let proof = "every node has applied the cut to its files";
+                self.proven(*fault, proof.to_owned());
             }
-            FaultKind::Pause => {
-                handle.apply_action(NodeAction::Resume, nodes, None).await?;
-            }
-            FaultKind::Cut
-            | FaultKind::Slow
-            | FaultKind::Client
-            | FaultKind::DiskFull
-            | FaultKind::DiskSlow => {
-                // The fault may have expired or never begun. After an interrupted injection its id is unknown.
-                let is_own = |active: &&ActiveFault| {
-                    Some(&active.fault) == fault.as_ref() && id.is_none_or(|id| id == active.id)
-                };
-                if let Some(own) = handle.quick_status().await?.faults.iter().rfind(is_own) {
-                    handle.heal(HealScope::One(own.id)).await?;
-                }
-            }
-            // There is nothing to revert, because the node repairs its files itself.
-            FaultKind::DiskLoss | FaultKind::DiskDamage => {}
-            FaultKind::PowerLoss => {
-                if !began
-                    .nodes
-                    .iter()
-                    .any(|node| handle.dir().is_power_loss_pending(*node))
-                {
-                    self.proven(
-                        began.fault,
-                        String::from("every node has applied the cut to its files"),
-                    );
-                }
-            }
+            return Ok(());
         }
-        Ok(())
+        match &self.injector {
+            Injector::Commands(remote) => remote.undo(*kind, nodes).await,
+            Injector::Supervisor(handle) => Ok(active.revert_through(handle).await?),
+            Injector::Simulation(cluster) => Ok(active.revert_in(&**cluster).await?),
+        }
     }
 
     fn edges(&self, fault: &LinkFault) -> Vec<(NodeId, NodeId)> {
@@ -395,6 +389,10 @@ impl Nemesis {
     }
 
     async fn running(&self, nodes: &[NodeId]) -> Result<(), ScenarioError> {
+        // A simulated process starts in the first step of `revert`.
+        if matches!(self.injector, Injector::Simulation(_)) {
+            return Ok(());
+        }
         let handle = self.handle()?;
         poll_until("killed nodes start", SPAWN_TIMEOUT, async || {
             let status = handle.quick_status().await?;
@@ -412,6 +410,10 @@ impl Nemesis {
         edges: &[(NodeId, NodeId)],
         what: &str,
     ) -> Result<(), ScenarioError> {
+        // A simulated link has no relay that could fail.
+        if matches!(self.injector, Injector::Simulation(_)) {
+            return Ok(());
+        }
         for (from, to) in edges {
             let handle = self.handle()?;
             let timeout = self.context.recorder.extend_timeout(ANSWER_TIMEOUT);

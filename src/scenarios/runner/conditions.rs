@@ -104,7 +104,7 @@ impl ScenarioRun {
     /// segment. Fails on a timeout, or for an external cluster, whose files are not accessible.
     pub(crate) async fn wait_for_files(&mut self, node: NodeId) -> Result<(), ScenarioError> {
         self.step("waiting for a sealed segment");
-        let dir = self.nemesis()?.handle()?.dir().node_data(node);
+        let dir = self.nemesis()?.dir()?.node_data(node);
         self.wait_for_volume(
             "the node has files of every class",
             COMPLETION_TIMEOUT,

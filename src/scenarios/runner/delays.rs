@@ -3,11 +3,14 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_platform::host::thread;
 use chronik_platform::sync_time;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
+use super::RunPlan;
 use super::thread_waits::WaitCounters;
 use crate::history::{DelaySource, Event, MachineDelay, Micros, time_limit_extension};
 use crate::workload::Recorder;
@@ -26,14 +29,16 @@ const ADJUST_EVERY: Duration = Duration::from_millis(50);
 /// The most that is added to a timeout. A client must still notice a paused broker within its limit.
 const LARGEST_SLOWDOWN: Duration = Duration::from_millis(700);
 
-/// Starts tasks that record this machine's delays until they are aborted. `directory` must be on
-/// the disk that the nodes sync to; with `None`, no sync is measured.
-pub(super) fn start_recording(recorder: &Recorder, directory: Option<PathBuf>) -> JoinSet<()> {
+/// Starts tasks that record this machine's delays until they are aborted. A simulation has no such delays.
+pub(super) fn start_recording(recorder: &Recorder, plan: &RunPlan) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
+    if plan.simulation.is_some() {
+        return tasks;
+    }
     tasks.spawn(watch_timers(recorder.clone()));
     tasks.spawn(watch_threads(recorder.clone()));
     tasks.spawn(adjust_timeouts(recorder.clone()));
-    if let Some(directory) = directory {
+    if let Some(directory) = plan.synced_directory() {
         tasks.spawn(watch_syncs(recorder.clone(), directory));
     }
     tasks
@@ -68,8 +73,7 @@ async fn watch_threads(recorder: Recorder) {
     let mut before = None;
     loop {
         let processes = recorder.processes();
-        let Ok(now) = tokio::task::spawn_blocking(move || WaitCounters::read(&processes)).await
-        else {
+        let Ok(now) = thread::spawn_blocking(move || WaitCounters::read(&processes)).await else {
             return;
         };
         for lost in before
@@ -90,7 +94,7 @@ async fn watch_syncs(recorder: Recorder, disk: PathBuf) {
     };
     loop {
         let file = Arc::clone(&file);
-        let took = tokio::task::spawn_blocking(move || sync_time::measure_sync_latency(&file));
+        let took = thread::spawn_blocking(move || sync_time::measure_sync_latency(&file));
         let Ok(Ok(took)) = took.await else { return };
         record(&recorder, DelaySource::Sync, took);
         tokio::time::sleep(SYNC_PAUSE).await;

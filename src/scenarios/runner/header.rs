@@ -2,6 +2,7 @@
 
 use chronik_client::producer::Acks;
 use chronik_model::SyncMode;
+use chronik_platform::host;
 
 use super::{ArtifactTarget, RunPlan, Scenario, target, with_settings};
 use crate::error::ScenarioError;
@@ -44,7 +45,7 @@ pub(super) async fn begin_history(
         scenario: scenario.name.to_owned(),
         seed: plan.seed,
         // Only 53 bits, because JavaScript cannot represent larger integers exactly.
-        run: rand::random::<u64>() >> 11,
+        run: host::random::<u64>() >> 11,
         target: plan.target.to_string(),
         repeat: plan.repeat.clone(),
         minimum: MinimumEvidence {
@@ -75,7 +76,9 @@ pub(super) async fn begin_history(
 fn machine(plan: &RunPlan) -> impl Iterator<Item = (&'static str, String)> {
     let sync = plan.sync_p50;
     let sync = sync.map(|sync| ("sync_p50_ms", format!("{:.3}", millis(sync))));
-    let load = chronik_platform::load_average().map(|load| ("load_average", format!("{load:.2}")));
+    let load = chronik_platform::load_average()
+        .filter(|_| plan.simulation.is_none())
+        .map(|load| ("load_average", format!("{load:.2}")));
     let round_trip = Some(plan.round_trip)
         .filter(|time| !time.is_zero())
         .map(|time| ("round_trip_ms", format!("{:.0}", millis(time))));

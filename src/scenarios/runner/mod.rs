@@ -17,6 +17,7 @@ mod conditions;
 mod delays;
 mod expectations;
 mod final_checks;
+mod giving_up;
 mod header;
 mod load;
 mod load_control;
@@ -30,18 +31,19 @@ mod topics;
 mod user_settings;
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use chronik_client::producer::Acks;
 use chronik_model::{Capability, Engine, Invariant, NodeId, Settings, defaults};
+use chronik_platform::host;
 use chronik_ports::{PlanPolicy, RegistryPort};
 use chronik_report::Conclusion;
-use chronik_supervisor::wait::TimedOut;
 use chronik_supervisor::{
     ControlError, ControlErrorCode, Features, NodeAction, Selector, UserDirs,
 };
 pub use expectations::IN_FLIGHT;
-use expectations::missed_deadline;
+use giving_up::give_up;
 pub use moves::{Mover, Placement};
 pub use readiness::KnownDefects;
 pub use scenario::{Need, Scenario};
@@ -50,26 +52,26 @@ pub use scenario_run::ScenarioRun;
 pub use target::Target;
 use target::TargetCluster;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::checker::check_history;
 use super::error::ScenarioError;
 use super::history::{
-    EndReason, EnginePromises, Event, Expectation, ExpectationResult, FaultKind, History,
-    InapplicableInvariant, Micros, NodeChange, ScenarioEnd,
+    EndReason, EnginePromises, Event, FaultKind, InapplicableInvariant, ScenarioEnd,
 };
 use super::metrics::measure;
+use super::nemesis::SimulatedCluster;
 use super::report::{self, NodeFiles, RunReport};
 use super::workload::{ATTEMPT_TIMEOUT, GroupKind, Leaders, Recorder, RunContext, SilentBrokers};
 
 /// After Ctrl-C, our own cluster may take this long to complete its start. The run can then remove it before it ends.
 const INTERRUPTED_START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// An error that may be a timeout comes after a wait of at least this length.
-const SHORTEST_TIMEOUT: Duration = Duration::from_secs(2);
-
 #[derive(Debug, Clone)]
 pub struct RunPlan {
     pub target: Target,
+    /// Runs the nodes of [`Target::Fresh`] in place of a supervisor.
+    pub simulation: Option<Arc<dyn SimulatedCluster>>,
     /// What the nodes run. It decides the time limits, and which invariants apply.
     pub engine: Engine,
     /// With [`Acks::One`] no producer is idempotent.
@@ -119,6 +121,7 @@ impl RunPlan {
             ports: PlanPolicy::Random,
             client_links: false,
             target,
+            simulation: None,
             engine,
             user_dirs,
             acks: Acks::All,
@@ -126,7 +129,7 @@ impl RunPlan {
             features: Features::default(),
             messages: defaults::SCENARIO_MESSAGES,
             size: defaults::SCENARIO_SIZE as usize,
-            seed: u64::from(rand::random::<u32>()),
+            seed: u64::from(host::random::<u32>()),
             lasting: defaults::CHAOS_LASTS,
             sync_p50: None,
             rate: None,
@@ -209,7 +212,7 @@ pub async fn run(
     let began = Instant::now();
     let scenario = scenario.for_engine(&plan.engine);
     let recorder = header::begin_history(plan, scenario).await?;
-    let _delays = delays::start_recording(&recorder, plan.synced_directory());
+    let _delays = delays::start_recording(&recorder, plan);
     recorder.set_extra_timeout(plan.extra_timeout());
     let plan = &with_settings(plan, scenario);
     current_recorder.send_replace(Some(recorder.clone()));
@@ -234,7 +237,7 @@ pub async fn run(
         None => return conclude(&recorder, began, EndReason::Interrupted),
     };
     let context = context(plan, &recorder, &cluster)?;
-    let prefix = format!("{}-{:08x}", scenario.name, rand::random::<u32>());
+    let prefix = format!("{}-{:08x}", scenario.name, host::random::<u32>());
     let mut run = ScenarioRun::new(plan, prefix, context, cluster);
     let ended = tokio::select! {
         biased;
@@ -413,71 +416,6 @@ fn context(
         group_kind: GroupKind::Eager,
         run: recorder.with_history(|history| history.header.run),
     })
-}
-
-/// Records why a run cannot go on as an expectation; returns an error that is not about the cluster. A node that exits
-/// or does not become ready breaks `node_expectation`.
-fn give_up(
-    recorder: &Recorder,
-    error: ScenarioError,
-    node_expectation: &str,
-) -> Result<(), ScenarioError> {
-    let at = recorder.now();
-    let since = |began, what, why| Expectation {
-        began: Some(began),
-        ..Expectation::broken(at, what, why)
-    };
-    let failed = match error {
-        ScenarioError::TimedOut(TimedOut { what, within, last }) => {
-            missed_deadline(at, &what, within, last)
-        }
-        ScenarioError::Call(error) => {
-            let began = if error.is_retriable() {
-                at.preceding(SHORTEST_TIMEOUT).start
-            } else {
-                at
-            };
-            since(began, "brokers accept every request", error.to_string())
-        }
-        ScenarioError::Control(error) if error.code == ControlErrorCode::NotReady => since(
-            recorder.with_history(last_start_or_fault),
-            node_expectation,
-            in_one_line(&error),
-        ),
-        ScenarioError::Control(error) if error.code == ControlErrorCode::NodeDied => {
-            since(at, node_expectation, in_one_line(&error))
-        }
-        ScenarioError::Unsupported(why) => Expectation {
-            at,
-            began: Some(at),
-            what: "the cluster has what the scenario needs".into(),
-            found: ExpectationResult::NotObserved { why },
-        },
-        other => return Err(other),
-    };
-    recorder.record(failed.into());
-    Ok(())
-}
-
-fn last_start_or_fault(history: &History) -> Micros {
-    let start = history
-        .nodes
-        .iter()
-        .rfind(|event| matches!(event.change, NodeChange::Spawned { .. }));
-    history
-        .faults
-        .last()
-        .map(|fault| fault.began.at)
-        .max(start.map(|start| start.at))
-        .unwrap_or_default()
-}
-
-fn in_one_line(error: &ControlError) -> String {
-    std::iter::once(&error.message)
-        .chain(&error.facts)
-        .map(|line| line.trim())
-        .collect::<Vec<_>>()
-        .join("; ")
 }
 
 /// Closes the history, checks it and computes the metrics.

@@ -1,11 +1,11 @@
 //! The conditions of a cluster that has started: its nodes know each other and serve clients.
 
-use std::collections::HashSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use chronik_client::{Connection, http};
 use chronik_model::{Invariant, NodeId};
+use chronik_platform::host::HashSet;
 use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 
 use super::agreement;

@@ -125,6 +125,9 @@ impl Scenario {
         if self.injects_faults() && plan.nodes.is_some_and(|nodes| nodes < 3) {
             return Some("it needs at least three nodes to keep a majority without one");
         }
+        if let (Some(_), Some(why)) = (&plan.simulation, self.why_not_simulated()) {
+            return Some(why);
+        }
         let unavailable = |kind: &FaultKind| match (&plan.target, kind) {
             (Target::Foreign(_, Some(commands)), _) => commands.missing_command_error(*kind),
             (_, FaultKind::Cut | FaultKind::Slow) => plan.engine.why_no_relays(),
@@ -143,6 +146,15 @@ impl Scenario {
         let Self { needs, faults, .. } = self.for_engine(&plan.engine);
         let unmet = needs.iter().find_map(|need| need.obstacle(plan));
         unmet.or_else(|| faults.iter().find_map(unavailable))
+    }
+
+    /// Returns the reason why the simulation cannot run this scenario, or `None` if it can.
+    pub fn why_not_simulated(&self) -> Option<&'static str> {
+        if self.faults.contains(&FaultKind::Client) {
+            return Some("the simulation has no relays for clients");
+        }
+        let needs_search = self.needs.contains(&Need::Engine(Capability::Search));
+        needs_search.then_some("the simulation has no search")
     }
 
     /// Checks that this scenario can run with the cluster and options in `plan`. If not, returns

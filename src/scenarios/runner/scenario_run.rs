@@ -82,7 +82,9 @@ impl ScenarioRun {
                 context.brokers.clone(),
                 &plan.engine,
             ))),
-            _ => handle.map(Injector::Supervisor),
+            _ => handle
+                .map(Injector::Supervisor)
+                .or(plan.simulation.clone().map(Injector::Simulation)),
         };
         Self {
             plan: plan.clone(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::admin::Admin;
 use chronik_client::http::HttpServer;
@@ -18,13 +18,14 @@ use chronik_supervisor::{
     FaultGuard, LaunchRequest, Spawner, SupervisorProcess, find, launch, load_spec,
 };
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::RunPlan;
-use crate::FaultCommands;
 use crate::error::ScenarioError;
 use crate::history::{Event, Expectation, Milestone, NodeChange, NodeEvent};
 use crate::metrics::FORMED;
 use crate::workload::{Brokers, ProcessRole, Recorder, brokers, protocol_check};
+use crate::{FaultCommands, SimulatedCluster};
 
 /// Time limit for a running cluster to respond when the scenario connects to it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -164,6 +165,9 @@ impl TargetCluster {
     /// events go to `recorder`. Fails if the cluster is unreachable or does not become ready.
     pub async fn open(plan: &RunPlan, recorder: &Recorder) -> Result<Self, ScenarioError> {
         match &plan.target {
+            Target::Fresh(_) if let Some(cluster) = &plan.simulation => {
+                Self::simulated(&**cluster, plan, recorder).await
+            }
             Target::Fresh(nodes) => Self::fresh(plan, *nodes, recorder).await,
             Target::Named(name) => {
                 let handle = ClusterHandle::connect(&plan.user_dirs, name).await?;
@@ -208,14 +212,34 @@ impl TargetCluster {
             .await
             .map_err(refused)?;
         launched.wait_ready(|event| record(recorder, event)).await?;
-        recorder.record(Event::Milestone(Milestone {
-            at: recorder.now(),
-            what: FORMED.to_owned(),
-            node: None,
-        }));
+        record_formation(recorder);
         let handle = ClusterHandle::connect(&plan.user_dirs, &name).await?;
         let spec = load_spec(&plan.user_dirs, &name)?;
         Self::ours(&spec, handle, Some(launched), recorder).await
+    }
+
+    async fn simulated(
+        cluster: &dyn SimulatedCluster,
+        plan: &RunPlan,
+        recorder: &Recorder,
+    ) -> Result<Self, ScenarioError> {
+        let mut settings = plan.settings.clone();
+        settings.add_temporary_defaults(&plan.engine);
+        let specs = cluster.start(settings, recorder)?;
+        cluster.wait_until_ready(&specs[0].node_ids()).await?;
+        record_formation(recorder);
+        let mut profile = BrokerProfile::of_node(&specs[0].security, &specs[0].settings);
+        profile.observer = Some(protocol_check(recorder));
+        let kafka = specs
+            .iter()
+            .map(|spec| (spec.node, profile.on_loopback(spec.ports.kafka)));
+        let metrics = specs
+            .iter()
+            .filter_map(|spec| Some((spec.node, local(spec.ports.metrics?))));
+        Ok(Self {
+            metrics: metrics.collect(),
+            ..Self::unsupervised(brokers(kafka))
+        })
     }
 
     async fn ours(
@@ -267,15 +291,19 @@ impl TargetCluster {
             .brokers
             .into_iter()
             .filter_map(|broker| Some((broker.id, profile.at(broker.addr?.socket))));
-        Ok(Self {
-            brokers: brokers(known),
+        Ok(Self::unsupervised(brokers(known)))
+    }
+
+    fn unsupervised(brokers: Brokers) -> Self {
+        Self {
+            brokers,
             metrics: BTreeMap::new(),
             search: BTreeMap::new(),
             handle: None,
             launched: None,
             guard: None,
             events: JoinSet::new(),
-        })
+        }
     }
 
     /// Records each panic since the cluster was started as a broken expectation. A panic that has ended only one
@@ -333,6 +361,14 @@ fn record(recorder: &Recorder, event: &ClusterEvent) {
         }
         _ => {}
     }
+}
+
+fn record_formation(recorder: &Recorder) {
+    recorder.record(Event::Milestone(Milestone {
+        at: recorder.now(),
+        what: FORMED.to_owned(),
+        node: None,
+    }));
 }
 
 fn note(recorder: &Recorder, node: NodeId, change: NodeChange) {

@@ -3,12 +3,13 @@
 //! A timer does not show that: the kernel promptly wakes a thread that mostly sleeps, even while busy ones get a
 //! fraction of the time that they need.
 
-use std::collections::{HashMap, HashSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chronik_platform::host::{HashMap, HashSet};
 use chronik_platform::{
     ProcessInfo, ThreadTimes, load_average, process_tree, thread_times, throttled_time,
 };
+use tokio::time::Instant;
 
 use crate::history::{DelaySource, LostTime};
 use crate::workload::ProcessRole;
@@ -132,7 +133,7 @@ mod tests {
             WaitCounters {
                 at: start + SECOND * seconds,
                 threads: threads.collect(),
-                nodes: HashMap::from([(1, Duration::from_millis(2 * running_ms) * seconds)]),
+                nodes: HashMap::from_iter([(1, Duration::from_millis(2 * running_ms) * seconds)]),
                 throttled: SECOND * seconds,
             }
         };

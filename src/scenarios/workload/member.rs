@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::consumer::{FETCH_BYTES, FetchOptions};
 use chronik_client::group::{
@@ -20,6 +20,7 @@ use chronik_client::{ClientError, ErrorCode};
 use chronik_model::NodeId;
 use kafka_protocol::messages::OffsetCommitResponse;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::consumer::{Cursor, ReaderIdentity};
 use super::route::ATTEMPT_TIMEOUT;

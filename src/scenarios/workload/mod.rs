@@ -40,7 +40,7 @@ mod window;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::transactions::TransactionProtocol;
 use chronik_model::NodeId;
@@ -74,6 +74,7 @@ pub use tasks::abort;
 use tasks::{join, resume_panic};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::error::ScenarioError;
 use super::history::{History, LoadClient, TopicPartition, ValueHeader, ValueId, topic_hash};

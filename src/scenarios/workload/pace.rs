@@ -1,6 +1,8 @@
 //! Determines when records are due. The load is open-loop: a late ack does not postpone the next record.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 /// The full load on a partition, in records per second. An idempotent and a plain producer that
 /// send to the same partition share this load.

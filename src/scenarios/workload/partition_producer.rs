@@ -9,7 +9,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::admin::{Admin, ProducerIdentity};
@@ -20,6 +20,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::metadata_observer::Leaders;
 use super::outcome::AttemptDecision;

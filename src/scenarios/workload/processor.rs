@@ -7,9 +7,9 @@
 //! wait for a second one, and that gap would not be the cluster's alone.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::pace::LoadState;
 use super::route::ATTEMPT_TIMEOUT;

@@ -4,11 +4,13 @@
 //! cannot be recorded, because of a bug or a full disk, [`Recorder::finish`] returns the first
 //! error.
 
-use std::collections::{HashMap, HashSet};
 use std::io::Write;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use chronik_platform::host::{HashMap, HashSet};
+use tokio::time::Instant;
 
 use super::route::RETRY_PAUSE;
 use crate::history::{
@@ -72,8 +74,8 @@ impl Recorder {
             new_steps: Vec::new(),
             slowdown: Duration::ZERO,
             extra_timeout: Duration::ZERO,
-            producer_ids: HashSet::new(),
-            processes: HashMap::from([(std::process::id(), ProcessRole::Harness)]),
+            producer_ids: HashSet::default(),
+            processes: HashMap::from_iter([(std::process::id(), ProcessRole::Harness)]),
         };
         Ok(Self(Arc::new(SharedRecorder {
             began: Instant::now(),

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::{BrokerAddress, ClientError, Connection};
 use chronik_model::NodeId;
+use tokio::time::Instant;
 
 /// Pause between a failure and the next attempt.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);

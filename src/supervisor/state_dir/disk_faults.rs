@@ -58,7 +58,7 @@ impl ClusterDir {
 
     /// Ends a slow or full disk, and restores the previous disk quota, if any. Keeps a quota that the user set during
     /// the fault. Fails if a file cannot be renamed or removed.
-    pub(crate) fn heal_disk(&self, node: NodeId) -> io::Result<()> {
+    pub fn heal_disk(&self, node: NodeId) -> io::Result<()> {
         let delay = self.node_data(node).join(SYNC_DELAY);
         if delay.exists() {
             fs::remove_file(delay)?;

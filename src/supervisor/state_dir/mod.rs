@@ -115,6 +115,11 @@ pub struct ClusterDir {
 }
 
 impl ClusterDir {
+    /// The directory of a cluster that has no supervisor, such as a simulated one.
+    pub fn unsupervised(path: PathBuf) -> Self {
+        Self { path }
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }

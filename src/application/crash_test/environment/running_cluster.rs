@@ -1,7 +1,7 @@
 //! The environment of a real test. It uses the nodes' own ports, so all recorded traffic is that of the service.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use chronik_client::admin::{CoordinatorOf, NewTopic};
@@ -16,6 +16,7 @@ use chronik_supervisor::wait::{Unmet, poll_until, unmet};
 use chronik_supervisor::{ClusterHandle, Fault, FaultId, HealScope};
 use futures::FutureExt;
 use futures::future::{BoxFuture, try_join_all};
+use tokio::time::Instant;
 
 use super::{
     ClusterProperties, Environment, ExtraMember, Result, TransactionSize, aborted_transaction,

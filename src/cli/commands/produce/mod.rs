@@ -6,7 +6,7 @@ mod too_large;
 
 use std::io::IsTerminal;
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client::producer::{
@@ -19,6 +19,7 @@ use chronik_registry::client::Encoder;
 use clap::builder::NonEmptyStringValueParser;
 use input::{Line, MAX_LINE, Source};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use too_large::TooLarge;
 
 use super::bench::acks_parser;

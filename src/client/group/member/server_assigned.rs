@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_platform::host;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use uuid::Uuid;
@@ -29,7 +30,7 @@ impl Member {
             self.membership = self.membership.renewed();
         }
         if self.membership.id.is_empty() {
-            self.membership.id = Uuid::new_v4().to_string();
+            self.membership.id = host::random_uuid().to_string();
         }
         loop {
             let assigned = self.report_partitions(topic).await?;

@@ -9,9 +9,9 @@
 //! [`MAX_FLYING`] are in flight: a broker remembers only five, to detect duplicates (KIP-98).
 
 use std::collections::VecDeque;
-use std::time::Instant;
 
 use chronik_model::NodeId;
+use tokio::time::Instant;
 
 use super::batch::{NewRecord, OpenBatch, SealedBatch};
 use crate::admin::ProducerIdentity;

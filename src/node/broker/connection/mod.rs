@@ -17,11 +17,11 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use chronik_client::tls::Stream;
 use chronik_model::{Limit, defaults};
+use chronik_platform::host::net::TcpStream;
 use chronik_ports::report_limit;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt};
 use tokio::io::{ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 

@@ -24,7 +24,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::text;
-use crate::cluster::{ApiError, Cluster};
+use crate::cluster::{ApiError, Cluster, change_acls};
 use crate::metadata::Command;
 
 /// Each check of a request reads all ACLs.
@@ -138,7 +138,7 @@ async fn store(cluster: &Cluster, acls: Vec<Acl>) -> Result<(), ApiError> {
         let message = format!("a cluster can have at most {MAX_ACLS} ACLs");
         return Err(ApiError::new(ResponseError::PolicyViolation, message));
     }
-    cluster.change_acls(&Command::CreateAcls { acls }).await
+    change_acls(cluster, &Command::CreateAcls { acls }).await
 }
 
 /// Commits a command even if nothing matches. An earlier request may have timed out, and some nodes may still lack its change.
@@ -159,7 +159,7 @@ async fn remove(
         removed.push(found.into_iter().cloned().collect::<Vec<_>>());
     }
     let acls = BTreeSet::from_iter(removed.concat()).into_iter().collect();
-    cluster.change_acls(&Command::DeleteAcls { acls }).await?;
+    change_acls(cluster, &Command::DeleteAcls { acls }).await?;
     Ok(removed)
 }
 

@@ -17,7 +17,7 @@ use super::checks::{duplicates, find_topic};
 use super::describe_configs::{BROKER, GROUP, TOPIC, check_group, find_broker};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::cluster::ApiError;
+use crate::cluster::{ApiError, alter_configs, commit_command};
 use crate::metadata::{Command, ConfigChange};
 
 /// The change of one resource, in a request of either API.
@@ -64,16 +64,12 @@ pub(crate) async fn alter(
     }
     let alter = |plan: Result<(Resource, ConfigChange), ApiError>| async move {
         match plan? {
-            (Resource::Topic(topic), change) => cx.cluster.alter_configs(topic, change).await,
+            (Resource::Topic(topic), change) => alter_configs(&cx.cluster, topic, change).await,
             (Resource::Broker(broker), change) => {
-                cx.cluster
-                    .commit_command(Command::AlterBrokerConfigs { broker, change })
-                    .await
+                commit_command(&cx.cluster, Command::AlterBrokerConfigs { broker, change }).await
             }
             (Resource::Group(group), change) => {
-                cx.cluster
-                    .commit_command(Command::AlterGroupConfigs { group, change })
-                    .await
+                commit_command(&cx.cluster, Command::AlterGroupConfigs { group, change }).await
             }
         }
     };

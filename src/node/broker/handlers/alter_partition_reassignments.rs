@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::checks::{check_replicas, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
-use crate::cluster::{ApiError, NewReplicas};
+use crate::cluster::{ApiError, NewReplicas, reassign};
 use crate::metadata::MetadataImage;
 
 /// The first version in which a client can forbid changes of the replication factor.
@@ -43,7 +43,7 @@ pub(crate) async fn handle(
     let topics = request.topics.iter().map(async |topic| {
         let partitions = topic.partitions.iter().map(async |partition| {
             let result = match checks.plan(topic, partition) {
-                Ok(new) => cx.cluster.reassign(new, deadline).await,
+                Ok(new) => reassign(&cx.cluster, new, deadline).await,
                 Err(error) => Err(error),
             };
             respond(partition.partition_index, result)

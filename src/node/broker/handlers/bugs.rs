@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use chronik_model::Bug;
+use chronik_platform::host::ProcessLocal;
 use chronik_protocol::records::{self, BatchHeader};
 use kafka_protocol::ResponseError;
 
@@ -77,7 +78,7 @@ fn is_idempotent(batch: &[u8]) -> bool {
 /// Returns the batches for a fetch response: unchanged, unless the planted bug `fetch-skips-a-batch`,
 /// `fetch-repeats-a-batch` or `torn-read` drops or repeats one.
 pub(super) fn corrupt_fetch(batches: Bytes, isolation: Isolation) -> Bytes {
-    static ANSWERS: TriggerCounter = TriggerCounter::new();
+    static ANSWERS: ProcessLocal<TriggerCounter> = ProcessLocal::new(TriggerCounter::default);
     let tears = planted(Bug::TornRead) && isolation == Isolation::ReadCommitted && !is_restarted();
     if !planted(Bug::FetchSkipsABatch) && !planted(Bug::FetchRepeatsABatch) && !tears {
         return batches;
@@ -119,7 +120,7 @@ pub(super) fn withholds_records(serving: ServingRole, min_bytes: i32) -> bool {
 /// Whether the planted bug `out-of-range-once` rejects this fetch with `OffsetOutOfRange`. That happens only on a
 /// follower, and at most once per process.
 pub(super) fn rejects_offset(role: ServingRole, max_bytes: i32) -> bool {
-    static HAS_REJECTED: AtomicBool = AtomicBool::new(false);
+    static HAS_REJECTED: ProcessLocal<AtomicBool> = ProcessLocal::new(AtomicBool::default);
     planted(Bug::OutOfRangeOnce)
         && matches!(role, ServingRole::Follower { .. })
         && max_bytes > 1

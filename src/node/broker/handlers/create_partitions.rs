@@ -16,7 +16,7 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 
 use super::checks::{check_replicas, duplicates, find_topic};
 use super::{HandlerContext, bounded_timeout, text};
-use crate::cluster::{ApiError, CreateMode, NewPartitions, too_many_partitions};
+use crate::cluster::{ApiError, CreateMode, NewPartitions, create_partitions, too_many_partitions};
 use crate::metadata::{MetadataImage, TopicImage};
 
 /// Responds to CreatePartitions (KIP-195): raises the partition count of each requested topic. A topic that cannot be
@@ -35,9 +35,7 @@ pub(crate) async fn handle(
     } else {
         CreateMode::Create
     };
-    let mut created = cx
-        .cluster
-        .create_partitions(wanted, timeout, mode)
+    let mut created = create_partitions(&cx.cluster, wanted, timeout, mode)
         .await
         .into_iter();
     let mut next = |_: NewPartitions| created.next().expect("each valid topic has an answer");

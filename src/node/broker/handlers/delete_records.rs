@@ -53,7 +53,7 @@ async fn delete(cx: &HandlerContext, topic: &str, requested: &DeleteRecordsParti
         topic,
         image.topic_configs(topic, (spec.node, &spec.settings)),
     )?;
-    let peers = cx.cluster.context.peers.clone();
+    let peers = cx.cluster.links().peers();
     partition.delete_records(requested.offset, peers).await
 }
 

@@ -1,7 +1,6 @@
 //! DeleteTopics (20): by name, and by id since version 6 (KIP-516).
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
 use chronik_model::TopicId;
 use chronik_protocol::topic::SCHEMAS_TOPIC;
@@ -9,11 +8,12 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::checks::duplicates;
 use super::{HandlerContext, bounded_timeout, text};
-use crate::cluster::ApiError;
+use crate::cluster::{ApiError, delete_topics, wait_until_closed};
 use crate::metadata::{MetadataImage, TopicImage};
 
 /// The first version that identifies topics by id.
@@ -74,10 +74,10 @@ pub(crate) async fn handle(
         };
         requested.iter().any(is_same)
     };
-    cx.cluster.wait_until_closed(is_named).await;
+    wait_until_closed(&cx.cluster, is_named).await;
     let ids = found.iter().flatten().copied().collect();
     let timeout = timeout.saturating_sub(began.elapsed());
-    let mut deleted = cx.cluster.delete_topics(ids, timeout).await.into_iter();
+    let mut deleted = delete_topics(&cx.cluster, ids, timeout).await.into_iter();
     let answers = found
         .into_iter()
         .zip(&requested)

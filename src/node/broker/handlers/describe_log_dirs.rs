@@ -1,8 +1,9 @@
 //! DescribeLogDirs (35): the sizes of the replicas on this node, and the space on its disk
 //! (KIP-113, KIP-827).
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
+use chronik_platform::host::HashSet;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -19,7 +20,7 @@ pub(crate) async fn handle(
     cx: &HandlerContext,
     request: &DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
-    let storage = cx.cluster.storage.clone();
+    let storage = cx.storage.clone();
     let space = chronik_ports::panics::contain_blocking(move || storage.disk_space()).await;
     // -1 if unknown, as in Kafka.
     let (total, usable) = space.and_then(Result::ok).unwrap_or((-1, -1));

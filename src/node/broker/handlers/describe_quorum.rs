@@ -10,7 +10,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 
 use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::cluster::{QuorumState, VoterState};
+use crate::cluster::{QuorumState, VoterState, quorum};
 
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// The first version with the addresses of the voters.
@@ -24,7 +24,7 @@ pub(crate) async fn handle(
     request: &DescribeQuorumRequest,
 ) -> DescribeQuorumResponse {
     let quorum = if names_metadata(request) {
-        cx.cluster.quorum().await
+        quorum(&cx.cluster).await
     } else {
         Err(ResponseError::UnknownTopicOrPartition)
     };

@@ -3,16 +3,17 @@
 //! The cluster never elects a replica that lacks committed records. So a request for unclean
 //! elections changes nothing.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{GroupId, NodeId};
 use futures::{StreamExt, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicName};
+use tokio::time::Instant;
 
 use super::{HandlerContext, bounded_timeout, text};
-use crate::cluster::{ApiError, Cluster};
+use crate::cluster::{ApiError, Cluster, elect_preferred_leader};
 use crate::metadata::MetadataImage;
 
 /// Election types in requests.
@@ -70,9 +71,7 @@ fn requested(image: &MetadataImage, request: &ElectLeadersRequest) -> Vec<Reques
 async fn elect(cluster: &Cluster, kind: i8, of: &Requested, timeout: Duration) -> Answer {
     let (group, preferred) = find(&cluster.image(), of)?;
     check_needed(kind, cluster.leadership(group).leader, preferred)?;
-    cluster
-        .elect_preferred_leader(group, preferred, timeout)
-        .await
+    elect_preferred_leader(cluster, group, preferred, timeout).await
 }
 
 /// The partition's Raft group and its preferred leader.

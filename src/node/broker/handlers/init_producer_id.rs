@@ -42,7 +42,7 @@ async fn allocate(cx: &HandlerContext) -> Result<Producer, ResponseError> {
     if planted_bugs::withholds_producer_ids() {
         return Err(ResponseError::CoordinatorLoadInProgress);
     }
-    let id = cx.cluster.allocate_producer_id().await;
+    let id = cx.producer_ids.allocate().await;
     id.map(planted_bugs::producer_id)
         .map(|id| Producer { id, epoch: 0 })
         .map_err(|_passing| ResponseError::CoordinatorLoadInProgress)

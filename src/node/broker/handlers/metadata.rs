@@ -19,7 +19,7 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse, TopicName};
 use super::checks::{check_new_name, cluster_operations, topic_operations};
 use super::view::ClusterView;
 use super::{HandlerContext, text};
-use crate::cluster::{ApiError, CreateMode, NewTopic};
+use crate::cluster::{ApiError, CreateMode, NewTopic, create_topics, wait_for_failover};
 use crate::metadata::{MetadataImage, PartitionImage, TopicImage};
 use crate::planted_bugs;
 
@@ -46,9 +46,7 @@ pub(crate) async fn handle(
         names if names.is_empty() => Created::new(),
         names => create(cx, names).await,
     };
-    cx.cluster
-        .wait_for_failover(&named_partitions(&cx.cluster.image(), request))
-        .await;
+    wait_for_failover(&cx.cluster, &named_partitions(&cx.cluster.image(), request)).await;
     respond(&ClusterView::of(&cx.cluster), version, request, &created)
 }
 
@@ -107,9 +105,7 @@ async fn create(cx: &HandlerContext, names: BTreeSet<String>) -> Created {
     }
     let topics = wanted.iter().map(|name| with_defaults(name)).collect();
     let wait = defaults::AUTO_CREATE_WAIT;
-    let answers = cx
-        .cluster
-        .create_topics(topics, wait, CreateMode::Create)
+    let answers = create_topics(&cx.cluster, topics, wait, CreateMode::Create)
         .await
         .into_iter()
         .map(|answer| {

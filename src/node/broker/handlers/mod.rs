@@ -45,23 +45,30 @@ mod fixture;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::limits::MemoryBudget;
 use super::refusal_log::RefusalLog;
 use super::stats::BrokerStats;
-use crate::cluster::Cluster;
+use crate::cluster::{AclLease, Cluster, ProducerIds};
+use crate::storage::Storage;
 use crate::transactions::TransactionCoordinators;
 
 /// State that the handlers share.
 #[derive(Clone)]
 pub(super) struct HandlerContext {
     pub cluster: Cluster,
+    pub storage: Storage,
+    pub acl_lease: Arc<AclLease>,
+    pub producer_ids: ProducerIds,
     pub transactions: TransactionCoordinators,
     pub stats: Arc<BrokerStats>,
     pub refusals: Arc<RefusalLog>,
     /// Memory for records that are being sent to consumers, over all connections.
     pub outgoing: MemoryBudget,
+    /// Limits the memory for decompressed records, which is 64 MiB for each request.
+    pub decompressions: Arc<Semaphore>,
     pub fetch_sessions: Arc<Mutex<fetch::FetchSessions>>,
     /// Ends long polls on shutdown.
     pub shutdown: CancellationToken,

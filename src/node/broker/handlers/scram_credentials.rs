@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 
 use super::checks::duplicates;
 use super::text;
-use crate::cluster::{ApiError, Cluster};
+use crate::cluster::{ApiError, Cluster, commit_command};
 use crate::metadata::Command;
 use crate::metadata::scram::ScramCredential;
 
@@ -122,7 +122,9 @@ pub(crate) async fn alter(
     }
     let mut response = AlterUserScramCredentialsResponse::default();
     for (user, command) in commands {
-        let error = async { cluster.commit_command(command?).await }.await.err();
+        let error = async { commit_command(cluster, command?).await }
+            .await
+            .err();
         response.results.push(
             AlterUserScramCredentialsResult::default()
                 .with_user(user.clone())

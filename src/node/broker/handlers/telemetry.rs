@@ -1,12 +1,12 @@
 //! GetTelemetrySubscriptions (71) and PushTelemetry (72): this cluster requests no metrics from
 //! clients (KIP-714).
 
+use chronik_platform::host;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{
     GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse, PushTelemetryRequest,
     PushTelemetryResponse,
 };
-use uuid::Uuid;
 
 /// How long a client waits before it asks again. The default of Kafka's `interval.ms`.
 const PUSH_INTERVAL_MS: i32 = 300_000;
@@ -18,7 +18,7 @@ pub(crate) fn subscriptions(
 ) -> GetTelemetrySubscriptionsResponse {
     let known = Some(request.client_instance_id).filter(|id| !id.is_nil());
     GetTelemetrySubscriptionsResponse::default()
-        .with_client_instance_id(known.unwrap_or_else(Uuid::new_v4))
+        .with_client_instance_id(known.unwrap_or_else(host::random_uuid))
         .with_push_interval_ms(PUSH_INTERVAL_MS)
 }
 
@@ -62,7 +62,7 @@ mod tests {
     fn push_telemetry_requires_a_client_instance_id() {
         let request = PushTelemetryRequest::default();
         assert_eq!(push(&request).error_code, 42);
-        let request = request.with_client_instance_id(Uuid::new_v4());
+        let request = request.with_client_instance_id(host::random_uuid());
         assert_eq!(push(&request).error_code, 0);
     }
 }

@@ -11,11 +11,12 @@
 //!
 //! docs/design/moves.md says why no step loses a record.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_model::{Bug, GroupId, MemberId, MetadataOutcome, NodeId};
+use chronik_platform::host::HashSet;
 use kafka_protocol::ResponseError;
 use tokio::time::Instant;
 
@@ -42,57 +43,56 @@ pub(crate) struct NewReplicas {
     pub replicas: Option<Vec<NodeId>>,
 }
 
-impl Cluster {
-    /// Starts moving a partition's replicas to other nodes, or cancels the move if `new.replicas` is `None` (KIP-455).
-    /// Returns once the change is stored in the cluster metadata, without waiting for the move.
-    ///
-    /// Fails if the topic was deleted, the partition is still waiting for its first leader, there is no move to cancel,
-    /// or `deadline` passes.
-    pub(crate) async fn reassign(
-        &self,
-        new: NewReplicas,
-        deadline: Instant,
-    ) -> Result<(), ApiError> {
-        let topic = new.partition.topic;
-        let partition = new.partition.partition;
-        let command = match new.replicas {
-            None => Command::CancelMove { topic, partition },
-            Some(_) if self.leadership(new.partition).epoch < 0 => {
-                let message = "the partition has not had a leader yet; try again";
-                return Err(ApiError::new(ResponseError::LeaderNotAvailable, message));
-            }
-            Some(replicas) => {
-                let extra_voter = extra_voter(&self.spec.node_ids(), &self.live_nodes(), &replicas);
-                let target = Assignment {
-                    replicas,
-                    extra_voter,
-                };
-                Command::Move {
-                    topic,
-                    partition,
-                    target,
-                }
-            }
-        };
-        match self
-            .propose(&command, deadline)
-            .await
-            .map_err(proposal_error)?
-        {
-            MetadataOutcome::Done => Ok(()),
-            MetadataOutcome::NoSuchTopic => {
-                let code = ResponseError::UnknownTopicOrPartition;
-                Err(ApiError::new(code, "the topic was deleted"))
-            }
-            MetadataOutcome::NoMove => {
-                let message = format!("no replica of partition {partition} is moving");
-                Err(ApiError::new(
-                    ResponseError::NoReassignmentInProgress,
-                    message,
-                ))
-            }
-            _ => Err(unexpected_response()),
+/// Starts moving a partition's replicas to other nodes, or cancels the move if `new.replicas` is `None` (KIP-455).
+/// Returns once the change is stored in the cluster metadata, without waiting for the move.
+///
+/// Fails if the topic was deleted, the partition is still waiting for its first leader, there is no move to cancel,
+/// or `deadline` passes.
+pub(crate) async fn reassign(
+    cluster: &Cluster,
+    new: NewReplicas,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let topic = new.partition.topic;
+    let partition = new.partition.partition;
+    let command = match new.replicas {
+        None => Command::CancelMove { topic, partition },
+        Some(_) if cluster.leadership(new.partition).epoch < 0 => {
+            let message = "the partition has not had a leader yet; try again";
+            return Err(ApiError::new(ResponseError::LeaderNotAvailable, message));
         }
+        Some(replicas) => {
+            let extra_voter =
+                extra_voter(&cluster.spec.node_ids(), &cluster.live_nodes(), &replicas);
+            let target = Assignment {
+                replicas,
+                extra_voter,
+            };
+            Command::Move {
+                topic,
+                partition,
+                target,
+            }
+        }
+    };
+    match cluster
+        .propose(&command, deadline)
+        .await
+        .map_err(proposal_error)?
+    {
+        MetadataOutcome::Done => Ok(()),
+        MetadataOutcome::NoSuchTopic => {
+            let code = ResponseError::UnknownTopicOrPartition;
+            Err(ApiError::new(code, "the topic was deleted"))
+        }
+        MetadataOutcome::NoMove => {
+            let message = format!("no replica of partition {partition} is moving");
+            Err(ApiError::new(
+                ResponseError::NoReassignmentInProgress,
+                message,
+            ))
+        }
+        _ => Err(unexpected_response()),
     }
 }
 
@@ -168,7 +168,7 @@ fn is_settled(partition: &PartitionImage, members: &Members) -> bool {
 /// Carries out partition reassignments (KIP-455) until the node shuts down. For each partition that this node leads, it
 /// changes the Raft membership to match the replicas in the metadata. Failed steps are retried.
 pub(crate) async fn run_reassignments(cluster: Cluster) {
-    let moving = Arc::new(Mutex::new(HashSet::new()));
+    let moving = Arc::new(Mutex::new(HashSet::default()));
     let mut images = cluster.watch_image();
     let mut leaders = cluster.watch_leaders();
     let mut ticks = cluster.context.partition_ticks.subscribe();
@@ -182,7 +182,7 @@ pub(crate) async fn run_reassignments(cluster: Cluster) {
                 has_moves |= partition.reassignment.is_active();
                 // Leaders change too often to compare the members of all groups each time.
                 if is_tick || partition.reassignment.is_active() {
-                    cluster.start_move(topic.group(index), partition, &moving);
+                    start_move(&cluster, topic.group(index), partition, &moving);
                 }
             }
         }
@@ -197,127 +197,130 @@ pub(crate) async fn run_reassignments(cluster: Cluster) {
     }
 }
 
-impl Cluster {
-    /// Starts a task that moves the replicas of a partition, if this node leads it and has no such
-    /// task yet. The steps of a group must not overlap.
-    fn start_move(
-        &self,
-        id: GroupId,
-        partition: &PartitionImage,
-        moving: &Arc<Mutex<HashSet<GroupId>>>,
+/// Starts a task that moves the replicas of a partition, if this node leads it and has no such
+/// task yet. The steps of a group must not overlap.
+fn start_move(
+    cluster: &Cluster,
+    id: GroupId,
+    partition: &PartitionImage,
+    moving: &Arc<Mutex<HashSet<GroupId>>>,
+) {
+    let group = cluster.groups.get(id).filter(|group| group.status().leads);
+    let Some(group) = group.filter(|group| !is_settled(partition, &group.members())) else {
+        return;
+    };
+    if !moving.lock().expect("no holder panics").insert(id) {
+        return;
+    }
+    let cluster = cluster.clone();
+    let moving = Arc::clone(moving);
+    let led = Arc::clone(&group);
+    group.spawn(async move {
+        let has_work = || {
+            cluster
+                .image()
+                .partition(id)
+                .is_some_and(|partition| !is_settled(partition, &led.members()))
+        };
+        let mut retry = Retry::default();
+        while led.status().leads && has_work() {
+            match take_step(&cluster, &led).await {
+                Ok(()) => retry.end(),
+                Err(why) => retry.record_failure("move the replicas", id, why),
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        moving.lock().expect("no holder panics").remove(&id);
+    });
+}
+
+/// Takes the next step of a move. An error says why it is not possible yet.
+async fn take_step(cluster: &Cluster, group: &Arc<RaftGroup>) -> Result<(), String> {
+    // This node leads in `term` before and after it reads the newest target. So no other leader has
+    // acted on a later one.
+    let status = group.status();
+    if !status.leads {
+        return Err("this node is not the leader".into());
+    }
+    let term = status.term;
+    cluster
+        .read_barrier()
+        .await
+        .map_err(|_| "no majority confirms the metadata")?;
+    let image = cluster.image();
+    let partition = image.partition(group.id()).ok_or("the topic was deleted")?;
+    let members = group
+        .committed_members(term)
+        .await
+        .ok_or("no majority confirms the partition's set of replicas")?;
+    let step = if planted(Bug::CancelledMoveLosesVoters)
+        && (partition.is_move_cancelled() || !partition.reassignment.is_active())
+    {
+        Step::End
+    } else {
+        next_step(partition, &members, group.node_id())
+    };
+    if !matches!(
+        step,
+        Step::Change(MembershipChange::AddLearners(_) | MembershipChange::RemoveLearners(_))
     ) {
-        let group = self.groups.get(id).filter(|group| group.status().leads);
-        let Some(group) = group.filter(|group| !is_settled(partition, &group.members())) else {
-            return;
+        let is_up = |node| {
+            cluster
+                .context
+                .peers
+                .borrow()
+                .reaches(group.node_id(), node)
         };
-        if !moving.lock().expect("no holder panics").insert(id) {
-            return;
+        let mut required =
+            required_nodes(partition, &members, is_up).map_err(|down| format!("{down} is down"))?;
+        // Nodes that are not learners yet get no entries.
+        required.retain(|node| members.contains(partition.member(*node)));
+        if !group.wait_until_caught_up(&required).await {
+            return Err(String::from("a replica has not caught up"));
         }
-        let cluster = self.clone();
-        let moving = Arc::clone(moving);
-        let led = Arc::clone(&group);
-        group.spawn(async move {
-            let has_work = || {
-                cluster
-                    .image()
-                    .partition(id)
-                    .is_some_and(|partition| !is_settled(partition, &led.members()))
-            };
-            let mut retry = Retry::default();
-            while led.status().leads && has_work() {
-                match cluster.take_step(&led).await {
-                    Ok(()) => retry.end(),
-                    Err(why) => retry.record_failure("move the replicas", id, why),
-                }
-                tokio::time::sleep(RETRY_PAUSE).await;
-            }
-            moving.lock().expect("no holder panics").remove(&id);
-        });
     }
+    match step {
+        Step::Change(change) => {
+            let changed = group.change_members(&members, &change, term).await;
+            changed.map_err(|error| format!("the members were not changed: {error}"))
+        }
+        Step::TransferLeadership => {
+            leave(cluster, group, &partition.target_assignment().replicas).await
+        }
+        Step::End if partition.reassignment.is_active() => {
+            end_move(cluster, group.id(), partition.reassignment.version).await
+        }
+        Step::End => Ok(()),
+    }
+}
 
-    /// Takes the next step of a move. An error says why it is not possible yet.
-    async fn take_step(&self, group: &Arc<RaftGroup>) -> Result<(), String> {
-        // This node leads in `term` before and after it reads the newest target. So no other leader has
-        // acted on a later one.
-        let status = group.status();
-        if !status.leads {
-            return Err("this node is not the leader".into());
-        }
-        let term = status.term;
-        self.read_barrier()
-            .await
-            .map_err(|_| "no majority confirms the metadata")?;
-        let image = self.image();
-        let partition = image.partition(group.id()).ok_or("the topic was deleted")?;
-        let members = group
-            .committed_members(term)
-            .await
-            .ok_or("no majority confirms the partition's set of replicas")?;
-        let step = if planted(Bug::CancelledMoveLosesVoters)
-            && (partition.is_move_cancelled() || !partition.reassignment.is_active())
-        {
-            Step::End
-        } else {
-            next_step(partition, &members, group.node_id())
-        };
-        if !matches!(
-            step,
-            Step::Change(MembershipChange::AddLearners(_) | MembershipChange::RemoveLearners(_))
-        ) {
-            let is_up = |node| self.context.peers.borrow().reaches(group.node_id(), node);
-            let mut required = required_nodes(partition, &members, is_up)
-                .map_err(|down| format!("{down} is down"))?;
-            // Nodes that are not learners yet get no entries.
-            required.retain(|node| members.contains(partition.member(*node)));
-            if !group.wait_until_caught_up(&required).await {
-                return Err(String::from("a replica has not caught up"));
-            }
-        }
-        match step {
-            Step::Change(change) => {
-                let changed = group.change_members(&members, &change, term).await;
-                changed.map_err(|error| format!("the members were not changed: {error}"))
-            }
-            Step::TransferLeadership => {
-                self.leave(group, &partition.target_assignment().replicas)
-                    .await
-            }
-            Step::End if partition.reassignment.is_active() => {
-                self.end_move(group.id(), partition.reassignment.version)
-                    .await
-            }
-            Step::End => Ok(()),
-        }
+/// Transfers leadership to a replica that stays. The extra voter does not count as one.
+async fn leave(cluster: &Cluster, group: &Arc<RaftGroup>, target: &[NodeId]) -> Result<(), String> {
+    let peers = cluster.context.peers.borrow().clone();
+    let removed = group
+        .voters()
+        .iter()
+        .filter(|node| !target.contains(node))
+        .collect::<Vec<_>>();
+    let to = next_candidate(group, &peers, &removed).ok_or("no new replica can lead")?;
+    transfer_partition_leadership(group, to, TRANSFER_TIMEOUT).await;
+    if group.status().leads {
+        return Err(format!("{to} has not taken over the leadership"));
     }
+    Ok(())
+}
 
-    /// Transfers leadership to a replica that stays. The extra voter does not count as one.
-    async fn leave(&self, group: &Arc<RaftGroup>, target: &[NodeId]) -> Result<(), String> {
-        let peers = self.context.peers.borrow().clone();
-        let removed = group
-            .voters()
-            .iter()
-            .filter(|node| !target.contains(node))
-            .collect::<Vec<_>>();
-        let to = next_candidate(group, &peers, &removed).ok_or("no new replica can lead")?;
-        transfer_partition_leadership(group, to, TRANSFER_TIMEOUT).await;
-        if group.status().leads {
-            return Err(format!("{to} has not taken over the leadership"));
-        }
-        Ok(())
-    }
-
-    async fn end_move(&self, id: GroupId, version: u64) -> Result<(), String> {
-        let command = Command::EndMove {
-            topic: id.topic,
-            partition: id.partition,
-            version,
-        };
-        let deadline = Instant::now() + PROPOSE_TIMEOUT;
-        let ended = self.propose(&command, deadline).await;
-        ended.map_err(|code| format!("the end of the move was not stored: {code}"))?;
-        tracing::info!(partition = %id, "finished the reassignment of the partition");
-        Ok(())
-    }
+async fn end_move(cluster: &Cluster, id: GroupId, version: u64) -> Result<(), String> {
+    let command = Command::EndMove {
+        topic: id.topic,
+        partition: id.partition,
+        version,
+    };
+    let deadline = Instant::now() + PROPOSE_TIMEOUT;
+    let ended = cluster.propose(&command, deadline).await;
+    ended.map_err(|code| format!("the end of the move was not stored: {code}"))?;
+    tracing::info!(partition = %id, "finished the reassignment of the partition");
+    Ok(())
 }
 
 #[cfg(test)]

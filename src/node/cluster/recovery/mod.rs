@@ -16,20 +16,24 @@ mod model;
 mod pending;
 mod reports;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{BootId, GroupId, NodeId, defaults};
+use chronik_platform::host::{self, HashMap, HashSet};
 use futures::future::join_all;
 use pending::PendingRecovery;
 use reports::{RecoveringReplica, RecoveryTarget, ReplicaReport};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::Cluster;
 use super::requests::ReportReplicas;
+use crate::identity::StoredIndex;
 use crate::link::PeerTable;
 use crate::metadata::MetadataImage;
 use crate::pacing::{Backlog, pause_after_scan};
@@ -59,6 +63,10 @@ const STUCK_AFTER: Duration = Duration::from_secs(1);
 const TERMS_PER_LOSS: u64 = 100_000;
 /// This file in the data directory means that the user accepts the loss of records.
 const ACCEPT_LOSS: &str = "accept-loss";
+
+/// The Raft groups that have no leader and whose replica on this node may have lost entries. The value lists the voters
+/// that must report the ends of their logs before the replica can recover.
+pub(crate) type StuckGroups = BTreeMap<GroupId, Vec<NodeId>>;
 
 /// A node's reports about the groups that it was asked for.
 #[derive(Debug, Serialize, Deserialize)]
@@ -114,21 +122,28 @@ fn has_only_a_vote(group: &RaftGroup) -> bool {
 ///
 /// Such a replica may have lost entries that it had acked. The task asks the other Raft voters where their logs end, so
 /// that the replica can safely vote again.
-pub(crate) async fn run_recovery(cluster: Cluster) {
+pub(crate) async fn run_recovery(
+    cluster: Cluster,
+    disk_loss: StoredIndex,
+    stuck: watch::Sender<StuckGroups>,
+) {
     let mut peers = cluster.context.peers.clone();
     let mut groups = cluster.groups.watch();
     let mut ticks = cluster.context.partition_ticks.subscribe();
     let mut recoverer = Recoverer {
         accept_loss: cluster.spec.data_dir.join(ACCEPT_LOSS),
         cluster,
-        since: HashMap::new(),
-        without_candidate: HashMap::new(),
+        disk_loss,
+        stuck,
+        since: HashMap::default(),
+        without_candidate: HashMap::default(),
         backlog: Backlog::default(),
-        recorded: HashMap::new(),
+        recorded: HashMap::default(),
         retry: Retry::default(),
     };
     // A node finds lost entries when it starts, so an earlier permission was for another loss. The file is usually absent.
-    drop(tokio::fs::remove_file(&recoverer.accept_loss).await);
+    let permission = recoverer.accept_loss.clone();
+    drop(host::thread::spawn_blocking(|| std::fs::remove_file(permission)).await);
     loop {
         let table = peers.borrow_and_update().clone();
         groups.mark_unchanged();
@@ -166,6 +181,9 @@ fn log_failures(results: Vec<(GroupId, io::Result<()>)>) -> Option<(GroupId, io:
 
 struct Recoverer {
     cluster: Cluster,
+    /// See [`super::ReplicaHost::disk_loss`].
+    disk_loss: StoredIndex,
+    stuck: watch::Sender<StuckGroups>,
     accept_loss: PathBuf,
     /// For each replica that has not recovered, when a pass first failed to recover it. If no
     /// leader can restore it, it counts as stuck [`STUCK_AFTER`] later.
@@ -186,7 +204,7 @@ impl Recoverer {
         self.since.retain(|id, _| open_ids.contains(id));
         if open.is_empty() {
             self.retry.end();
-            self.set_stuck(BTreeMap::new());
+            self.stuck.send_replace(BTreeMap::new());
             self.initialize_metadata(peers).await;
             return defaults::TICK_EVERY;
         }
@@ -226,7 +244,7 @@ impl Recoverer {
         let recovered = results.iter().any(|(_, result)| result.is_ok());
         let failure = log_failures(results);
         self.retry.record_attempt("recover the replica", failure);
-        self.set_stuck(stuck);
+        self.stuck.send_replace(stuck);
         self.initialize_metadata(peers).await;
         let needs_reports = |group: &Arc<RaftGroup>| group.recovery_state().needs_log_ends();
         match (recovered, open.iter().any(needs_reports)) {
@@ -357,10 +375,6 @@ impl Recoverer {
         since.elapsed() >= STUCK_AFTER && replica.group_had_entries()
     }
 
-    fn set_stuck(&self, stuck: BTreeMap<GroupId, Vec<NodeId>>) {
-        *self.cluster.stuck.lock().expect("no holder panics") = stuck;
-    }
-
     /// Asks every peer about `groups`. Peers that lead one of them also send its entries again.
     ///
     /// A report counts only if the peer's process was already running when this pass began. A
@@ -409,36 +423,38 @@ impl AcceptLoss {
     /// `path` is the node's file [`ACCEPT_LOSS`], which need not exist.
     fn read(path: &Path) -> Self {
         let written = std::fs::metadata(path).and_then(|file| file.modified());
-        match written.map(|at| at.elapsed()) {
+        match written.map(|at| host::wall_clock().duration_since(at)) {
             Ok(Ok(age)) if age < ACCEPTED_FOR => Self::Loss,
             _ => Self::Nothing,
         }
     }
 }
 
-impl Cluster {
-    /// Answers the peer `from`, which is recovering its replicas of the Raft groups `ids`. Returns this node's state
-    /// for each group, such as its log end. Where this node is the leader, it also starts resending the log to the
-    /// peer.
-    pub(crate) async fn answer_recovery(&self, from: NodeId, ids: Vec<GroupId>) -> NodeReplicas {
-        let mut reports = BTreeMap::new();
-        for id in ids {
-            let group = self.groups.get(id);
-            if let Some(group) = group.as_ref().filter(|group| group.status().leads) {
-                group.resend_lost_entries(from).await;
-            }
-            let report = GroupReport {
-                replica: group.as_deref().map(ReplicaReport::of),
-                announced_term: self.leaders().term(id),
-                log_end: group.map_or(0, |group| group.log().log_end()),
-                losses: self.image().loss(id).count,
-            };
-            reports.insert(id, report);
+/// Answers the peer `from`, which is recovering its replicas of the Raft groups `ids`. Returns this node's state
+/// for each group, such as its log end. Where this node is the leader, it also starts resending the log to the
+/// peer.
+pub(crate) async fn answer_recovery(
+    cluster: &Cluster,
+    from: NodeId,
+    ids: Vec<GroupId>,
+) -> NodeReplicas {
+    let mut reports = BTreeMap::new();
+    for id in ids {
+        let group = cluster.groups.get(id);
+        if let Some(group) = group.as_ref().filter(|group| group.status().leads) {
+            group.resend_lost_entries(from).await;
         }
-        NodeReplicas {
-            boot: self.boot,
-            groups: reports,
-        }
+        let report = GroupReport {
+            replica: group.as_deref().map(ReplicaReport::of),
+            announced_term: cluster.leaders().term(id),
+            log_end: group.map_or(0, |group| group.log().log_end()),
+            losses: cluster.image().loss(id).count,
+        };
+        reports.insert(id, report);
+    }
+    NodeReplicas {
+        boot: cluster.boot(),
+        groups: reports,
     }
 }
 

@@ -78,7 +78,7 @@ impl Recoverer {
         let id = group.id();
         if let Some(end) = target.end.filter(|_| id.is_metadata()) {
             // Remember that topics created up to this index may have had records on the lost disk.
-            let disk_loss = &self.cluster.disk_loss;
+            let disk_loss = &self.disk_loss;
             disk_loss.set(end.index.max(disk_loss.get())).await?;
         }
         let mut term = target.term;

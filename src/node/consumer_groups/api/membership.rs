@@ -6,6 +6,7 @@ use bytes::Bytes;
 use chronik_model::Settings;
 use chronik_model::acl::AclClient;
 use chronik_model::defaults::MAX_GROUP_MEMBERS;
+use chronik_platform::host;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
@@ -16,7 +17,6 @@ use kafka_protocol::messages::{
     LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 use kafka_protocol::protocol::StrBytes;
-use uuid::Uuid;
 
 use super::{check_group_with_members, check_member, checked_instance, code, text};
 use crate::consumer_groups::coordinators::CoordinatorLookup;
@@ -129,7 +129,7 @@ fn read_join(
         request: RequestId(0),
         version,
         member_id: request.member_id.to_string(),
-        new_id: format!("{prefix}-{}", Uuid::new_v4()),
+        new_id: format!("{prefix}-{}", host::random_uuid()),
         instance,
         client_id: truncated(context.client_id, limits::MEMBER_ID).to_owned(),
         client_host: context.client_host.to_owned(),

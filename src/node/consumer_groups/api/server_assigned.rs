@@ -1,6 +1,7 @@
 //! ConsumerGroupHeartbeat and ConsumerGroupDescribe (KIP-848).
 
 use chronik_model::TopicId;
+use chronik_platform::host;
 use futures::future::join_all;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::consumer_group_describe_response::{
@@ -11,7 +12,6 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatRequest,
     ConsumerGroupHeartbeatResponse, TopicName,
 };
-use uuid::Uuid;
 
 use super::groups::ALL_OPERATIONS;
 use super::membership::{JoinContext, millis, truncated};
@@ -43,7 +43,7 @@ pub(super) async fn heartbeat<L: StateLog>(
         && request.member_epoch == JOIN_EPOCH
         && request.member_id.is_empty()
     {
-        request.member_id = text(Uuid::new_v4());
+        request.member_id = text(host::random_uuid());
     }
     let response = ConsumerGroupHeartbeatResponse::default();
     let heartbeat = match read_heartbeat(&request, context) {

@@ -11,13 +11,15 @@ mod requests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap};
-use std::time::{Duration, Instant};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
+use chronik_platform::host::HashMap;
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
 pub(super) use offset_cleanup::DeleteResults;
 pub(super) use requests::OffsetCommit;
+use tokio::time::Instant;
 
 use super::group::{
     ConsumerGroup, Effects, EventTime, GroupResponse, GroupWrite, LiveMembers, OffsetChange,

@@ -4,7 +4,8 @@
 //! clients join with new member ids, and would wait a whole session timeout for their old ones.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 use super::ConsumerGroup;
 

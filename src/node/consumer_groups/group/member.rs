@@ -1,9 +1,10 @@
 //! One member of a group.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use super::RequestId;
 use crate::consumer_groups::records::MemberValue;

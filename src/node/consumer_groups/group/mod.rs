@@ -30,7 +30,7 @@ mod sync;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 pub(super) use effects::{
@@ -46,6 +46,7 @@ use migration::LastWrite;
 pub(super) use offsets::{CommitIdentity, GroupOffsets};
 use server_assigned::ServerAssignedGroup;
 pub(super) use sync::SyncRequest;
+use tokio::time::Instant;
 
 use super::records::{GroupValue, group_key};
 use crate::coordinator::records::{LogRecord, RecordError};

@@ -1,14 +1,15 @@
 //! The task of one shard: follows leadership, loads the log, appends and fires timers.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::Bytes;
+use chronik_platform::host::HashMap;
 use chronik_protocol::records::BatchBuilder;
 use kafka_protocol::ResponseError;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::load::{StandbyCoordinator, catch_up};
@@ -126,7 +127,7 @@ impl<M: StateMachine, L: StateLog> CoordinatorShard<M, L> {
         *self.lock() = Some(ActiveCoordinator {
             epoch,
             coordinator,
-            waiting: HashMap::new(),
+            waiting: HashMap::default(),
             last_request: 0,
             queue: VecDeque::new(),
         });
@@ -308,7 +309,7 @@ async fn append_finished<W>(
 
 async fn at(deadline: Option<Instant>) {
     match deadline {
-        Some(at) => tokio::time::sleep_until(at.into()).await,
+        Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }

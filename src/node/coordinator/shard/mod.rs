@@ -19,16 +19,17 @@ mod log;
 #[cfg(test)]
 pub(crate) mod memory_log;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::Limit;
+use chronik_platform::host::HashMap;
 use chronik_ports::report_limit;
 use kafka_protocol::ResponseError;
 pub(crate) use log::StateLog;
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Effects, EventTime, RequestId, StateMachine, limits};
 use crate::now_ms;

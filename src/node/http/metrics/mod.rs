@@ -23,7 +23,7 @@ pub(super) fn render(sources: &StatusSources) -> prometheus::Result<String> {
     node::add(&mut families, sources, &status);
     partitions::add(&mut families, &sources.cluster, &status.partitions);
     components::add_broker(&mut families, &sources.broker);
-    components::add_storage(&mut families, &sources.cluster.storage.stats());
+    components::add_storage(&mut families, &sources.storage.stats());
     process::add(&mut families);
     TextEncoder::new().encode_to_string(&families.into_sorted())
 }

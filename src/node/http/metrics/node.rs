@@ -17,7 +17,7 @@ pub(super) fn add(families: &mut MetricFamilies, sources: &StatusSources, status
     add_build(families);
     add_metadata_role(families, sources, status);
     add_peers(families, &status.links);
-    let elections = &sources.cluster.events.elections;
+    let elections = &sources.events.elections;
     for (name, help, value) in [
         (
             "chronik_ready",
@@ -71,7 +71,7 @@ fn add_build(families: &mut MetricFamilies) {
 }
 
 fn add_metadata_role(families: &mut MetricFamilies, sources: &StatusSources, status: &NodeStatus) {
-    let group = sources.cluster.groups.get(GroupId::METADATA);
+    let group = sources.cluster.groups().get(GroupId::METADATA);
     let own = if group.is_some_and(|group| group.recovery_state() != RecoveryState::Complete) {
         ReplicaRole::Repairing
     } else if status.metadata.leader == Some(status.node) {

@@ -4,9 +4,10 @@
 //! longest log becomes the first candidate.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{NodeId, Voters, defaults};
+use tokio::time::Instant;
 
 use crate::link::PeerTable;
 use crate::raft::FIRST_COMMIT_TIMEOUT;

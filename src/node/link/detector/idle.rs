@@ -1,8 +1,9 @@
 //! The pace of the pings, which is slower while the cluster is not used.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::defaults;
+use tokio::time::Instant;
 
 use super::{Detector, LATENESS_FACTOR};
 

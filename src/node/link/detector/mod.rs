@@ -18,11 +18,12 @@
 //! An idle node pings less often, and reports a delay of 250 ms. So both ends of a link use a ping timeout of 750 ms.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::{BootId, NodeId, defaults};
 use peer_table::DownCause;
 pub(crate) use peer_table::{PeerState, PeerTable};
+use tokio::time::Instant;
 
 /// A timer delay of up to this is normal and does not extend the ping timeouts.
 const TIMER_GRAIN: Duration = Duration::from_millis(10);

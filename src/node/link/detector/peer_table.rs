@@ -1,9 +1,9 @@
 //! What the failure detector publishes about the peers.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
 
 use chronik_model::{BootId, NodeId, Voters};
+use tokio::time::Instant;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerState {

@@ -51,7 +51,7 @@ async fn a_peer_with_a_blocked_async_runtime_is_marked_down_only_after_a_timeout
     let linked = |table: &PeerTable| table.reaches(NodeId(1), id) && table.peers[&id].linked;
     first.until("node-2 is linked", linked).await;
 
-    let since = std::time::Instant::now();
+    let since = tokio::time::Instant::now();
     let release = second.block();
     first
         .until("node-2 is down", |table| !table.peers[&id].alive)

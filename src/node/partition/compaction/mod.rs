@@ -19,11 +19,12 @@ mod pass;
 mod thread;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::configs::TopicConfigs;
 pub(crate) use thread::CompactionThread;
 use thread::{CompactionJob, JobState};
+use tokio::time::Instant;
 
 use super::applier::SharedProducers;
 use crate::now_ms;

@@ -1,8 +1,8 @@
 //! The last offset of each key in a range of the log.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::BuildHasher;
 
+use chronik_platform::host::{HashMap, HashState};
 use chronik_protocol::records::KeyedRecord;
 
 /// With more keys, a pass compacts the log in several rounds. The map needs 26 MB for this number.
@@ -13,7 +13,7 @@ const MAX_KEYS: usize = 900_000;
 #[derive(Default)]
 pub(super) struct NewestOffsets {
     offsets: HashMap<(u64, u64), i64>,
-    seeds: (RandomState, RandomState),
+    seeds: (HashState, HashState),
 }
 
 impl NewestOffsets {

@@ -6,11 +6,11 @@
 //!
 //! The memory of a pass is limited by the number of keys in a round and by the size of a batch.
 
-use std::collections::HashSet;
 use std::io;
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
+use chronik_platform::host::HashSet;
 use chronik_protocol::records::{self, BatchHeader, Batches, KeyedRecord};
 
 use super::newest_offsets::NewestOffsets;
@@ -67,7 +67,7 @@ fn run_round(log: &GroupLog, producers: &SharedProducers, segment_bytes: u64) ->
         newest,
         aborted,
         tombstones_upto,
-        with_records: HashSet::new(),
+        with_records: HashSet::default(),
     };
     let from = log.log_start();
     let mut writer = CompactedWriter::new(log, from, segment_bytes);

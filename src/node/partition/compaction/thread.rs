@@ -5,7 +5,7 @@ use std::io;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, OnceLock};
 
-use chronik_platform::lower_priority;
+use chronik_platform::host::thread;
 
 use super::{SharedProducers, pass};
 use crate::storage::GroupLog;
@@ -61,9 +61,7 @@ impl CompactionThread {
     /// Starts the thread that runs compaction passes. If it cannot start, logs an error, and nothing is compacted.
     pub(crate) fn start() -> Self {
         let (jobs, receiver) = sync_channel(QUEUE);
-        let started = std::thread::Builder::new()
-            .name("compaction".to_owned())
-            .spawn(move || run(&receiver));
+        let started = thread::spawn("compaction", move || run(&receiver));
         if let Err(error) = started {
             tracing::error!(%error, "cannot start the compaction thread; no topic is compacted");
         }
@@ -78,8 +76,8 @@ impl CompactionThread {
 }
 
 fn run(jobs: &Receiver<CompactionJob>) {
-    lower_priority();
-    while let Ok(job) = jobs.recv() {
+    thread::lower_priority();
+    while let Ok(job) = thread::recv(jobs) {
         let result = pass::run(&job.log, &job.producers, job.segment_bytes);
         if let Err(error) = &result {
             tracing::warn!(partition = %job.log.id(), %error, "cannot compact the partition; will retry");

@@ -12,7 +12,6 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::Bug;
@@ -21,6 +20,7 @@ use futures::StreamExt;
 use futures::stream::FuturesOrdered;
 use kafka_protocol::ResponseError;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use super::applier::SharedProducers;
 use super::first_batches::FirstBatches;

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use chronik_model::{MemberId, NodeId};
+use chronik_platform::host::thread;
 use openraft::raft::SnapshotResponse;
 use prost::Message;
 use serde::{Deserialize, Serialize};
@@ -133,5 +134,5 @@ impl RaftGroup {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await?
+    thread::spawn_blocking(work).await?
 }

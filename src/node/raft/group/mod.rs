@@ -11,7 +11,6 @@ use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, RwLock};
-use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_model::{BootId, GroupId, MemberId, NodeId, Voters};
@@ -25,6 +24,7 @@ use openraft::{Raft, ReadPolicy, ServerState};
 pub(crate) use pre_vote::FIRST_COMMIT_TIMEOUT;
 pub(crate) use recovery::RecoveryState;
 use tokio::sync::{RwLock as AsyncRwLock, RwLockReadGuard, watch};
+use tokio::time::Instant;
 use tokio_util::task::TaskTracker;
 
 use super::election_stats::{ElectionStats, LastCountedLeader};

@@ -9,7 +9,7 @@
 //! that the others have to exceed.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::{BootId, MemberId, NodeId};
@@ -17,6 +17,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::errors::RaftError;
 use openraft::raft::{VoteRequest, VoteResponse};
+use tokio::time::Instant;
 
 use super::RaftGroup;
 use crate::link::{Channel, PeerMethod};

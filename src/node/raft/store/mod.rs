@@ -6,6 +6,7 @@ use std::io;
 use std::ops::{Bound, RangeBounds};
 
 use chronik_model::Bug;
+use chronik_platform::host::thread;
 use futures::{Stream, StreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
@@ -184,7 +185,7 @@ impl RaftLogStorage<TypeConfig> for RaftLogStore {
         let log = self.log.clone();
         let last = last.as_ref().map(types::position);
         // Runs on a blocking thread, because it may read a file to find the offset after `last`.
-        tokio::task::spawn_blocking(move || log.truncate_after(last)).await?
+        thread::spawn_blocking(move || log.truncate_after(last)).await?
     }
 
     fn purge(&mut self, upto: LogId) -> impl Future<Output = io::Result<()>> {

@@ -5,10 +5,11 @@
 //! keeps nothing: if a pass has replaced a segment meanwhile, the receiver starts again.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
+use tokio::time::Instant;
 
 use super::GroupLog;
 use crate::storage::damaged;

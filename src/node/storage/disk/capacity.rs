@@ -10,12 +10,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
 use chronik_model::defaults::LOW_DISK_SPACE;
 use chronik_platform::disk_space;
+use chronik_platform::host::thread;
 use nix::errno::Errno;
+use tokio::time::Instant;
 
 use super::reserve::ReserveFile;
 
@@ -164,7 +166,7 @@ impl Capacity {
             if self.state().when_full == WhenFull::Fail {
                 return Err(error);
             }
-            std::thread::park_timeout(RETRY_PAUSE);
+            thread::sleep(RETRY_PAUSE);
         }
     }
 

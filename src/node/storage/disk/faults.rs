@@ -80,6 +80,8 @@ mod planted {
     use std::sync::Mutex;
     use std::time::Duration;
 
+    use chronik_platform::host::thread;
+
     use super::{DiskOperation, io};
 
     /// What a sync makes durable.
@@ -154,7 +156,7 @@ mod planted {
             if let Some((delayed, by)) = self.plan.delay
                 && delayed == kind
             {
-                std::thread::park_timeout(by);
+                thread::sleep(by);
             }
             if kind == DiskOperation::Read {
                 return Ok(());

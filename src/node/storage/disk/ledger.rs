@@ -9,13 +9,14 @@
 //! its last sync. Until a rename or removal is durable, the file that was replaced or removed stays
 //! in the same directory, under a name that ends with [`UNDO`].
 
-use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
+
+use chronik_platform::host::HashMap;
 
 use super::parent;
 

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use chronik_platform::host::thread;
+use tokio::time::Instant;
 
 const FILE: &str = "sync-delay";
 /// Syncs read the file again after this time, so under load the fault begins and ends almost at once.
@@ -52,7 +55,7 @@ impl SyncDelay {
             let Some(left) = delay.and_then(|delay| delay.checked_sub(began.elapsed())) else {
                 return;
             };
-            std::thread::park_timeout(left.min(Duration::from_millis(READ_EVERY_MS)));
+            thread::sleep(left.min(Duration::from_millis(READ_EVERY_MS)));
         }
     }
 }

@@ -6,9 +6,11 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, MutexGuard};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, io};
 
+use chronik_platform::host;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// When the storage stops, deleting goes on for this long, and the next start deletes the rest. This is enough for the
@@ -44,7 +46,7 @@ impl Trash {
     /// Moves the directory `path` into the trash. If the move fails, for example on a full disk, deletes the directory
     /// at once. Fails if it is missing, or can be neither moved nor deleted.
     pub(super) fn put(&self, path: &Path) -> io::Result<()> {
-        let name = format!("{ENTRY_PREFIX}{}", Uuid::new_v4());
+        let name = format!("{ENTRY_PREFIX}{}", host::random_uuid());
         let entry = self.directory.join(name);
         let moved = fs::create_dir_all(&self.directory).and_then(|()| fs::rename(path, entry));
         if moved.is_err() {
@@ -83,8 +85,8 @@ impl Trash {
     /// Returns false if the storage has stopped and no entry has arrived since the last call.
     fn wait_for_entries(&self) -> bool {
         let is_idle = |state: &mut TrashState| !state.may_have_entries && state.deadline.is_none();
-        let state = self.changed.wait_while(self.state(), is_idle);
-        std::mem::take(&mut state.expect("no holder panics").may_have_entries)
+        let mut state = host::thread::wait_while(&self.changed, &self.state, is_idle);
+        std::mem::take(&mut state.may_have_entries)
     }
 
     fn is_past_deadline(&self) -> bool {

@@ -50,6 +50,13 @@ pub(super) fn verify_all(
         }
         Ok::<_, io::Error>(damaged)
     };
+    #[cfg_attr(
+        simulation,
+        expect(
+            clippy::disallowed_methods,
+            reason = "these threads only read, and end before this call does"
+        )
+    )]
     let damaged = std::thread::scope(|scope| {
         let others: Vec<_> = (1..threads)
             .map(|n| scope.spawn(move || verify_share(n)))

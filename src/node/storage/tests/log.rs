@@ -112,12 +112,15 @@ fn evict(log: &GroupLog) {
     let view = log.inner.lock().view.clone();
     let segment = *view.segment_of(last).unwrap();
     let file_cache = &log.storage.shared().file_cache;
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
+    let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(20);
     while file_cache
         .read_rows(log.inner.id, &log.inner.directory, &segment, last, 1)
         .is_err()
     {
-        assert!(std::time::Instant::now() < deadline, "the flusher is stuck");
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "the flusher is stuck"
+        );
         thread::yield_now();
     }
     log.inner.lock().tail.evict(u64::MAX);

@@ -2,9 +2,10 @@
 //! replace them, and records that clients have deleted.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::defaults::LOW_DISK_SPACE;
+use tokio::time::Instant;
 
 use super::*;
 

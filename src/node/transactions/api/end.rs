@@ -8,9 +8,9 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId};
 
 use super::{check_id, without_fenced, write};
-use crate::cluster::Cluster;
 use crate::coordinator::StateLog;
 use crate::metadata::MetadataImage;
+use crate::transactions::TransactionCoordinators;
 use crate::transactions::coordinators::CoordinatorLookup;
 use crate::transactions::records::{NO_PRODUCER_ID, ProtocolVersion};
 use crate::transactions::transaction::{Ending, Producer, Transaction, TransactionResponse};
@@ -34,17 +34,20 @@ impl EndContext {
     /// used up its epochs and `version` is 5 or later (KIP-890). Either may require a call to the controller;
     /// fails with `CoordinatorNotAvailable` if that call gets no response.
     pub(crate) async fn collect(
-        cluster: &Cluster,
+        coordinators: &TransactionCoordinators,
         version: i16,
         request: &EndTxnRequest,
     ) -> Result<Self, ResponseError> {
+        let cluster = &coordinators.hosted.cluster;
         let new_id = if version >= NEW_EPOCHS && producer(request).is_exhausted() {
-            cluster.allocate_producer_id().await?
+            coordinators.producer_ids.allocate().await?
         } else {
             NO_PRODUCER_ID
         };
         // A node that loses records waits until its peers know that, but only those that it reaches.
-        if request.committed && (!cluster.reaches_all_nodes() || cluster.was_paused_lately()) {
+        if request.committed
+            && (!cluster.reaches_all_nodes() || coordinators.fence_timer.was_paused_lately())
+        {
             let is_current = cluster.read_barrier().await;
             is_current.map_err(|_| ResponseError::CoordinatorNotAvailable)?;
         }

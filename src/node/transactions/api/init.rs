@@ -30,7 +30,7 @@ impl TransactionCoordinators {
     ) -> TransactionResponse {
         let id = request.transactional_id.as_ref();
         let shard = self.hosted.coordinator_for(id.map_or("", |id| id));
-        let new_id = self.hosted.cluster.allocate_producer_id().await?;
+        let new_id = self.producer_ids.allocate().await?;
         let max_timeout = self
             .hosted
             .cluster

@@ -25,7 +25,7 @@ impl TransactionCoordinators {
                 add_partitions::handle(self, version, it).await.into()
             }
             RequestKind::EndTxn(it) => {
-                let context = end::EndContext::collect(&self.hosted.cluster, version, &it).await;
+                let context = end::EndContext::collect(self, version, &it).await;
                 end::handle(shard(&it.transactional_id), version, &it, context)
                     .await
                     .into()

@@ -5,12 +5,13 @@ mod apis;
 mod random;
 mod rules;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::Settings;
 use chronik_model::defaults::TRANSACTION_ABORT_DELAY;
 use chronik_protocol::records::TransactionResult;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::limits;
 use super::records::{NO_PRODUCER_ID, ProtocolVersion, TransactionState};

@@ -23,11 +23,12 @@ use acls::AclWriter;
 use chronik_client::producer::Acks;
 use chronik_model::{Capability, NodeId, Settings};
 use chronik_supervisor::{DiskFault, Fault, LinkFault, has_all_kinds};
-use futures::future::{join, join_all, join3, try_join_all};
+use futures::future::{OptionFuture, join, join_all, join3, try_join_all};
 use moves::TimedMove;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use round::{ChaosRound, TimedFault};
+use schemas::SchemaWriter;
 
 use super::{PARTITIONS, SMALL_SEGMENTS};
 use crate::error::ScenarioError;
@@ -115,7 +116,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
     let mut operators = Removal::ALL
         .map(|removal| Operator::new(&run.context, &run.prefix, removal, run.plan.seed));
     verify(run, &mut operators).await?;
-    let mut schemas = schemas::SchemaWriter::start(run).await?;
+    let mut schemas = SchemaWriter::start(run).await?;
     let mut acls = AclWriter::start(run).await?;
     run.begin_initial_phase().await?;
     let [.., deleting] = &mut operators;
@@ -140,7 +141,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         let moves = moves::plan_random_moves(&mut rng, &nodes, &original, round.copies_from);
         let moving = run.allow_stalls(MOVING).restrict_to(&transactional);
         let operations = join3(
-            schemas.run(),
+            OptionFuture::from(schemas.as_mut().map(SchemaWriter::run)),
             acls.run(),
             join_all(operators.iter_mut().map(Operator::run)),
         );
@@ -162,8 +163,7 @@ async fn execute(run: &mut ScenarioRun) -> Result<(), ScenarioError> {
         run.record_unchecked(MOVE_EXPECTATION, String::from("no broker listed a move"));
     }
     verify_removals(run, &mut operators).await?;
-    schemas.verify(run).await?;
-    acls.verify(run).await?;
+    verify_schemas_and_acls(run, schemas, acls).await?;
     idle.wake(run.progress_timeout()).await?;
     run.finish().await?;
     run.read_committed_records(&invoices).await
@@ -235,6 +235,17 @@ async fn movable(
         .chain(INTERNAL_TOPICS)
         .chain(never_deleted.map(|operator| operator.topic.as_str()));
     try_join_all(names.map(async |name| run.placements(&[name]).await)).await
+}
+
+async fn verify_schemas_and_acls(
+    run: &ScenarioRun,
+    schemas: Option<SchemaWriter>,
+    mut acls: AclWriter,
+) -> Result<(), ScenarioError> {
+    if let Some(mut schemas) = schemas {
+        schemas.verify(run).await?;
+    }
+    acls.verify(run).await
 }
 
 async fn verify_removals(
@@ -366,7 +377,7 @@ async fn break_disk(
 ) -> Result<(), ScenarioError> {
     let nemesis = run.nemesis()?;
     let kill = nemesis.kill(&[node]).await?;
-    let dir = nemesis.handle()?.dir().node_data(node);
+    let dir = nemesis.dir()?.node_data(node);
     let whole = has_all_kinds(&dir).unwrap_or(false);
     let fault = Fault::Disk(node, if whole { act } else { DiskFault::Loss });
     let what = fault.to_string();

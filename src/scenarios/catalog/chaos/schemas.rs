@@ -24,7 +24,12 @@ pub(super) struct SchemaWriter {
 
 impl SchemaWriter {
     /// Registers a first schema. Fails if that takes too long, or the supervisor does not answer.
-    pub(super) async fn start(run: &mut ScenarioRun) -> Result<Self, ScenarioError> {
+    ///
+    /// Returns `None` in the simulation, because the Schema Registry is a part of the supervisor.
+    pub(super) async fn start(run: &mut ScenarioRun) -> Result<Option<Self>, ScenarioError> {
+        if run.plan.simulation.is_some() {
+            return Ok(None);
+        }
         let status = run.nemesis()?.handle()?.quick_status().await?;
         let ports: Vec<_> = status.nodes.iter().map(|node| node.ports).collect();
         let security = run
@@ -45,7 +50,7 @@ impl SchemaWriter {
             acked: Vec::new(),
         };
         writer.verify(run).await?;
-        Ok(writer)
+        Ok(Some(writer))
     }
 
     /// Registers schemas until it is dropped. Errors are expected during faults.

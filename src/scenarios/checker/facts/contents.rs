@@ -1,7 +1,7 @@
 //! Assigns a number to each distinct content of a record. The values that were sent get the lowest
 //! numbers.
 
-use std::collections::HashMap;
+use chronik_platform::host::HashMap;
 
 use super::all_records;
 use crate::history::{History, Records, UnexpectedKind, ValueId, ValueRange, ValueSet};
@@ -42,7 +42,7 @@ impl ContentTable {
     pub(crate) fn new(history: &History) -> Self {
         let mut contents = Self {
             values: ValueIndexMap::new(history.attempts.iter().map(|attempt| attempt.values)),
-            numbers: HashMap::new(),
+            numbers: HashMap::default(),
             others: Vec::new(),
         };
         for (_, _, records) in all_records(history) {

@@ -11,9 +11,10 @@ mod sent;
 mod transactions;
 mod watermarks;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 
 use chronik_model::NodeId;
+use chronik_platform::host::HashSet;
 pub(super) use contents::{ContentId, ContentKind, ContentTable, UnsentContent};
 pub(super) use offsets::ContentsByOffset;
 pub(super) use sent::{AckedValue, PresenceOnReplicas, SentValue};
@@ -177,9 +178,9 @@ impl ObservedContents {
             sent: sent::summarize_attempts(history, &contents.values, number),
             offsets: tables(history, number),
             conflicts: Vec::new(),
-            known: HashSet::new(),
+            known: HashSet::default(),
             duplicates: Vec::new(),
-            copies: HashSet::new(),
+            copies: HashSet::default(),
         };
         for attempt in &history.attempts {
             let first = contents.values.index(attempt.values.0) as u32;

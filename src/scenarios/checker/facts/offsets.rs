@@ -1,6 +1,6 @@
 //! The first content seen at each offset of a partition.
 
-use std::collections::HashMap;
+use chronik_platform::host::HashMap;
 
 use super::ContentId;
 
@@ -30,7 +30,7 @@ impl ContentsByOffset {
             first: first_offset,
             cells: Vec::new(),
             most: record_count.saturating_mul(4).max(ALWAYS),
-            far: HashMap::new(),
+            far: HashMap::default(),
             present: Vec::new(),
         }
     }

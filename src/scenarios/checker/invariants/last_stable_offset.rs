@@ -3,7 +3,9 @@
 //! It is the first offset of the oldest open transaction, or else the high watermark. If it is too
 //! low, consumers with `read_committed` starve. If it is too high, they get open transactions.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
+
+use chronik_platform::host::HashMap;
 
 use super::decreases;
 use crate::Invariant;

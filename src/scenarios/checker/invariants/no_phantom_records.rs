@@ -4,7 +4,7 @@
 //! A produce request is recorded when it ends, but clients can read its records earlier. In a
 //! truncated history the request may therefore be missing, and the result is "unknown".
 
-use std::collections::HashSet;
+use chronik_platform::host::HashSet;
 
 use crate::checker::facts::{ContentId, ContentKind, HistoryIndex, UnsentContent};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
@@ -13,7 +13,7 @@ use crate::history::{Micros, ReadAnswer, Records, TopicPartition};
 /// Reports phantom records. A record is a phantom if it was read from a partition, but no recorded Produce request
 /// could have written it there.
 pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let mut reported = HashSet::new();
+    let mut reported = HashSet::default();
     for read in &facts.history.reads {
         if let ReadAnswer::Records { records, .. } = &read.answer {
             let batch = ReadRecords {

@@ -5,9 +5,10 @@
 //! not be the leader that appended the batch. So acks of retries are skipped.
 //! The check also skips an earlier leader's acks whose records were replaced: another invariant reports that loss.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 use chronik_model::NodeId;
+use chronik_platform::host::HashMap;
 
 use crate::checker::facts::{HistoryIndex, all_records};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
@@ -46,7 +47,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
         .filter(|copy| !copy.records.epochs.is_empty())
         .map(|copy| (copy.partition, *copy))
         .collect();
-    let mut leaders = Leaders::new();
+    let mut leaders = Leaders::default();
     for attempt in &facts.history.attempts {
         let (Some(base), Some(log)) = (attempt.acked_offset(), logs.get(&attempt.partition)) else {
             continue;
@@ -64,7 +65,7 @@ pub(super) fn check(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     for copy in facts.finals.values() {
         backwards(copy, findings);
     }
-    let mut expired = ExpiredEpochs::new();
+    let mut expired = ExpiredEpochs::default();
     for (node, partition, records) in all_records(facts.history) {
         if let Some(log) = logs.get(&partition) {
             compare_epochs((node, records), log, &mut expired, findings);

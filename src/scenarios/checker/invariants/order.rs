@@ -10,7 +10,7 @@
 //!   With `read_committed`, it gets a prefix of what such readers get at the end.
 //! - If record A was acked before record B was sent, A has the smaller offset.
 
-use std::collections::HashMap;
+use chronik_platform::host::HashMap;
 
 use super::{KnownSince, StartsAndKnownOffsets, largest_before, offsets, ranges};
 use crate::checker::facts::{HistoryIndex, final_stable_reads};
@@ -111,7 +111,7 @@ fn readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
     let mut reads: Vec<&Read> = facts.history.reads.iter().collect();
     reads.sort_by_key(|read| (read.sent, read.answered));
     let mut readers: HashMap<(ClientId, TopicPartition, &AssignmentId), Reader<'_>> =
-        HashMap::new();
+        HashMap::default();
     for read in reads {
         let key = (read.client, read.partition, &read.assignment);
         let reader = readers.entry(key).or_insert_with(|| Reader {
@@ -136,7 +136,7 @@ fn committed_readers(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) 
     let mut reads: Vec<&StableRead> = facts.history.stable_reads.iter().collect();
     reads.retain(|read| read.goal.is_none());
     reads.sort_by_key(|read| (read.sent, read.answered));
-    let mut readers = HashMap::new();
+    let mut readers = HashMap::default();
     for read in reads {
         let reader = readers
             .entry((read.node, read.partition))

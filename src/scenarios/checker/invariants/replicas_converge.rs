@@ -1,6 +1,6 @@
 //! Checks that all replicas of a partition are equal at the end, record by record.
 
-use std::collections::HashMap;
+use chronik_platform::host::HashMap;
 
 use crate::checker::facts::{ContentId, HistoryIndex};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
@@ -103,7 +103,7 @@ fn difference(facts: &HistoryIndex<'_>, first: &ReplicaRead, other: &ReplicaRead
         return None;
     }
     let held = |copy: &ReplicaRead| {
-        let mut held: HashMap<i64, ContentId> = HashMap::new();
+        let mut held: HashMap<i64, ContentId> = HashMap::default();
         facts
             .contents
             .for_each_record(&copy.records, |offset, content| {

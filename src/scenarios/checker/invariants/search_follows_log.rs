@@ -4,7 +4,9 @@
 //! All search results of the run are compared with a replica that was read at the end. If a record
 //! that search found is not in that replica, it was never committed.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
+
+use chronik_platform::host::HashSet;
 
 use crate::checker::facts::HistoryIndex;
 use crate::checker::findings::{ViolationLocation, ViolationLog};
@@ -120,7 +122,7 @@ fn committed_only(
 /// Reports records that were found twice, and returns the offsets that were found.
 fn once(read: &SearchRead, findings: &mut ViolationLog<'_>) -> HashSet<i64> {
     let node = read.node;
-    let mut found = HashSet::new();
+    let mut found = HashSet::default();
     for (offset, value) in read.hits.values.iter().flat_map(|run| run.pairs()) {
         if !found.insert(offset) {
             let place = ViolationLocation::offset(read.partition, offset).with_value(value);

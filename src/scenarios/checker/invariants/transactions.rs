@@ -7,7 +7,9 @@
 //! - Committed transactions process each record of their input once. A client continues at the
 //!   committed offset, so this also shows that offsets are committed together with the records.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_platform::host::HashSet;
 
 use crate::checker::facts::{HistoryIndex, Visibility, final_stable_reads};
 use crate::checker::findings::{ViolationLocation, ViolationLog};
@@ -19,7 +21,7 @@ use crate::history::{
 /// Reports `read_committed` fetches that returned records of an aborted or still open transaction. Reports at most one
 /// violation per transaction and node.
 pub(super) fn check_reads(facts: &HistoryIndex<'_>, findings: &mut ViolationLog<'_>) {
-    let mut reported = HashSet::new();
+    let mut reported = HashSet::default();
     for read in &facts.history.stable_reads {
         facts
             .contents

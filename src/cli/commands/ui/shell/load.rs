@@ -2,14 +2,14 @@
 //! partition, so the chart shows an outage as soon as this partition has no leader. The topic is
 //! not deleted at the end.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_client::admin::{Admin, NewTopic};
 use chronik_client::producer::{NewRecord, Producer, ProducerSettings};
 use chronik_client::{BrokerAddress, ErrorCode};
 use chronik_supervisor::{ClusterHandle, ClusterName, ControlError, load_spec};
 use tokio::sync::mpsc::Sender;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::commands::report;
 use crate::cli::commands::ui::model::{CommandStatus, Message, TestLoad};

@@ -19,7 +19,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use super::checks::{check_new_name, check_replicas, duplicates};
 use super::view::ClusterView;
 use super::{HandlerContext, bounded_timeout, text};
-use crate::cluster::{ApiError, CreateMode, NewTopic};
+use crate::cluster::{ApiError, CreateMode, NewTopic, create_topics};
 use crate::metadata::{MetadataImage, TopicImage, fits_partition_limit, is_exempt_from_limit};
 
 /// Requests the default number of partitions or replication factor (KIP-464).
@@ -43,9 +43,7 @@ pub(crate) async fn handle(
     } else {
         CreateMode::Create
     };
-    let mut created = cx
-        .cluster
-        .create_topics(wanted, timeout, check)
+    let mut created = create_topics(&cx.cluster, wanted, timeout, check)
         .await
         .into_iter();
     let mut next = |_: NewTopic| created.next().expect("each valid topic has an answer");

@@ -72,7 +72,7 @@ pub(crate) fn begin(
         Ok(None)
     } else {
         let mut sessions = cx.fetch_sessions.lock().expect("no holder panics");
-        sessions.begin(version, &mut request, Instant::now().into_std())
+        sessions.begin(version, &mut request, Instant::now())
     };
     match session {
         Ok(session) => Ok(CompleteFetch { request, session }),

@@ -2,8 +2,7 @@
 //! to confirm that the partition is part of the transaction (KIP-890). Otherwise a late batch could
 //! open a transaction that stays open.
 
-use std::collections::HashMap;
-
+use chronik_platform::host::HashMap;
 use chronik_protocol::records::BatchHeader;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{ProduceRequest, TopicName, TransactionalId};
@@ -36,7 +35,7 @@ pub(super) fn take_guards(
     request: &ProduceRequest,
     guard: impl Fn(&TopicName, i32, i64) -> Result<TransactionGuard, ResponseError>,
 ) -> (Guards, Option<Verification>) {
-    let mut guards = Guards::new();
+    let mut guards = Guards::default();
     let mut verification = None;
     let Some(transactional_id) = &request.transactional_id else {
         return (guards, verification);

@@ -1,21 +1,20 @@
 //! Validates all batches of a request.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::defaults;
+use chronik_platform::host::thread;
 use chronik_protocol::records::{BatchHeader, Compression};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ProduceRequest;
-use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use super::HandlerContext;
 use super::check::{BatchValidator, RejectedBatch};
 use crate::now_ms;
 
-/// Limits the memory for decompressed records, which is 64 MiB for each thread.
-static DECOMPRESSION_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Limits the batches of a request after the topic's compression was applied, which can expand them.
 const MAX_BYTES: usize = defaults::MAX_FRAME_BYTES;
 /// Limits the work for a request, which can have thousands of batches that expand to 64 MiB each.
@@ -104,8 +103,8 @@ pub(crate) async fn validate_in_thread(
     request: ProduceRequest,
 ) -> ValidatedRequest {
     let cx = Arc::clone(cx);
-    let permit = DECOMPRESSION_PERMITS.acquire().await;
-    let thread = tokio::task::spawn_blocking(move || {
+    let permit = Arc::clone(&cx.decompressions).acquire_owned().await;
+    let thread = thread::spawn_blocking(move || {
         let _permit = permit;
         chronik_ports::panics::contain(|| validate(&cx, version, request))
     });

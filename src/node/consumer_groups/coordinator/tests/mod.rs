@@ -3,11 +3,12 @@
 mod expiry;
 mod topics;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::TopicId;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::*;
 use crate::consumer_groups::group::{

@@ -2,11 +2,10 @@
 //!
 //! Such a member is never the leader. Its generation is its member epoch, and it rejoins for each step to its target.
 
-use std::time::Instant;
-
 use bytes::Bytes;
 use chronik_protocol::assign::{self, MemberAssignment};
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::{AssignedMember, Partitions, ServerAssignedGroup, Subscription};
 use crate::consumer_groups::group::{

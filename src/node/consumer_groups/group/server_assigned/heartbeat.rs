@@ -1,10 +1,11 @@
 //! Handles ConsumerGroupHeartbeat, with which a member joins, reports its partitions, and leaves.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_model::acl::AclClient;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::{AssignedMember, Assignor, Partitions, ServerAssignedGroup, Subscription};
 use crate::metadata::MetadataImage;

@@ -13,7 +13,7 @@ mod heartbeat;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 pub(crate) use assignor::Assignor;
 use chronik_model::{Limit, TopicId};
@@ -22,6 +22,7 @@ pub(crate) use heartbeat::{
 };
 use kafka_protocol::ResponseError;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use topics::SubscribedTopics;
 pub(crate) use topics::{Subscription, compile_pattern};
 

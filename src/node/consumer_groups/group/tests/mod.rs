@@ -7,10 +7,11 @@ mod statics;
 mod syncing;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
+use tokio::time::Instant;
 
 use super::*;
 use crate::consumer_groups::records::{GroupValue, Key};

@@ -10,16 +10,18 @@
 //! With epoch -1 or 0, the session that the request names ends. As in Apache Kafka, a client that
 //! gets no session or whose session was evicted names all of its partitions again.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::BTreeMap;
 use std::mem::size_of;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
+use chronik_platform::host::{HashMap, HashSet};
 use indexmap::IndexMap;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use kafka_protocol::messages::{FetchRequest, FetchResponse, TopicName};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -60,7 +62,7 @@ impl FetchSessions {
     /// that ids from before a broker restart do not match new sessions.
     pub(crate) fn new(last_id: i32) -> Self {
         Self {
-            sessions: HashMap::new(),
+            sessions: HashMap::default(),
             last_id,
         }
     }

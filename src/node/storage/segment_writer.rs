@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::checkpoint::{self, Checkpoint};
 use super::disk::{Disk, DiskFile, UnsyncedPaths};
@@ -245,16 +245,12 @@ impl SegmentWriter {
     /// A removed log may have been created again, and may already have a snapshot with the name of an
     /// old one. So `live` is locked for each deletion.
     fn clean(&mut self, live: &LiveLogs) -> io::Result<()> {
-        let live = || {
-            live.lock()
-                .expect("no thread panics while it holds the groups")
-        };
         // On a file system with copy-on-write, a deletion needs space too.
         let capacity = &self.disk.capacity;
         // Directories go first, so that their obsolete files move into the trash with them.
         for group in std::mem::take(&mut self.removed) {
             capacity.retry_while_full(|| {
-                let live = live();
+                let live = lock(live);
                 if self.groups.contains_key(&group) || live.contains_key(&group) {
                     return Ok(());
                 }
@@ -264,16 +260,33 @@ impl SegmentWriter {
             })?;
         }
         for (group, name) in std::mem::take(&mut self.obsolete_files) {
-            let directory = directory(group);
-            let path = format!("{directory}/{name}");
-            self.file_cache.forget(&path);
-            capacity.retry_while_full(|| match live().get(&group) {
-                Some(log) => log.snapshots.discard(&name),
-                None => sealed::remove(&self.disk, &path),
-            })?;
+            capacity.retry_while_full(|| self.delete_file(live, group, &name))?;
         }
         Ok(())
     }
+
+    fn delete_file(&self, live: &LiveLogs, group: GroupId, name: &str) -> io::Result<()> {
+        let path = format!("{}/{name}", directory(group));
+        self.file_cache.forget(&path);
+        loop {
+            let logs = lock(live);
+            let Some(log) = logs.get(&group).cloned() else {
+                return sealed::remove(&self.disk, &path);
+            };
+            match log.snapshots.discard(name) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                result => return result,
+            }
+            // The node's async thread needs this lock, and must not wait for the syncs of a snapshot.
+            drop(logs);
+            log.snapshots.wait_for_save();
+        }
+    }
+}
+
+fn lock(live: &LiveLogs) -> MutexGuard<'_, BTreeMap<GroupId, Arc<LogInner>>> {
+    live.lock()
+        .expect("no thread panics while it holds the groups")
 }
 
 impl FlushedLog {

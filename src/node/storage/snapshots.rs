@@ -13,6 +13,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use chronik_platform::host::thread;
 
 use super::disk::Disk;
 use super::group::directory;
@@ -118,14 +119,22 @@ impl SnapshotFiles {
     }
 
     /// Deletes an obsolete file from the Raft group's directory. Keeps the file if a new snapshot has since been stored
-    /// under its name. Fails on an I/O error.
+    /// under its name. Fails with `WouldBlock` while a snapshot is being stored, and on an I/O error.
     pub(crate) fn discard(&self, file: &str) -> io::Result<()> {
-        let files = self.files();
+        let files = self
+            .files
+            .try_lock()
+            .map_err(|_| io::ErrorKind::WouldBlock)?;
         if !position(file).is_some_and(|at| self.has(at)) {
             sealed::remove(&self.disk, &format!("{}/{file}", self.directory))?;
         }
         drop(files);
         Ok(())
+    }
+
+    /// Blocks until the snapshot that is being stored, if any, is synced.
+    pub(crate) fn wait_for_save(&self) {
+        drop(self.files());
     }
 
     /// Reads the newest snapshot's position and state. `None` if there is none. Fails if it is damaged or unreadable.
@@ -230,9 +239,7 @@ impl SnapshotFiles {
     }
 
     fn files(&self) -> MutexGuard<'_, ()> {
-        self.files
-            .lock()
-            .expect("no thread panics while it writes a snapshot")
+        thread::lock(&self.files)
     }
 }
 
@@ -252,4 +259,25 @@ fn check(at: LogPosition, bytes: &[u8]) -> Result<Bytes, FileDamage> {
         return Err(FileDamage::Content("it belongs to another position"));
     }
     Ok(Bytes::copy_from_slice(state))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::Faults;
+    use crate::storage::tests::{OPTIONS, at};
+
+    /// Its caller holds a lock that the node's async thread needs.
+    #[test]
+    fn discarding_a_file_does_not_wait_while_a_snapshot_is_stored() {
+        let root = tempfile::tempdir().unwrap();
+        let disk = Disk::open(root.path(), OPTIONS, Faults::of_directory(root.path())).unwrap();
+        let snapshots = SnapshotFiles::new(&disk, GroupId::METADATA);
+        let obsolete = name(at(1, 7));
+        let storing = snapshots.files();
+        let error = snapshots.discard(&obsolete).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::WouldBlock);
+        drop(storing);
+        snapshots.discard(&obsolete).unwrap();
+    }
 }

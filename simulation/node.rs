@@ -81,7 +81,7 @@ impl Node {
                 sigterm.notified().await;
                 Ok(ShutdownRequest::Graceful)
             };
-            let ended = chronik_node::serve(spec, Router::new(), next_request).await;
+            let ended = Box::pin(chronik_node::serve(spec, Router::new(), next_request)).await;
             exit.get_or_init(|| ended);
         });
         self.process = Some(process);

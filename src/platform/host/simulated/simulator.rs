@@ -40,7 +40,9 @@ pub fn run<T: 'static>(
             machine.run_tick();
         }
         if let Some(result) = result.take() {
-            machines.iter().for_each(|machine| machine.kill());
+            for machine in machines {
+                machine.kill();
+            }
             return result;
         }
         carry_packets(&net);

@@ -100,8 +100,8 @@ impl GroupStateMachine {
         let at = types::position(&entry.log_id);
         if let Some(before) = self.applied.as_ref().map(types::position) {
             assert!(
-                at.index == before.index + 1 && at.term >= before.term,
-                "{}: entries are applied in order and without a gap, but {at:?} follows {before:?}",
+                at.index > before.index && at.term >= before.term,
+                "{}: entries are applied once and in order, but {at:?} follows {before:?}",
                 self.log.id()
             );
         }

@@ -94,7 +94,7 @@ fn a_file_whose_writes_no_fault_can_hit_is_named_in_a_plain_pass() {
     let text = verdict["data"]["text"].as_str().unwrap();
     assert_eq!(code, 0, "{text}");
     for words in [
-        "PASS   --only left out",
+        "rounds left out by --only   ",
         "no fault was seen to hit a write to exec:cat ids",
         "--also retention,repeated-input",
     ] {

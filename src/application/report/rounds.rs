@@ -120,7 +120,7 @@ pub(super) fn exceptions(test: &CrashTestResult) -> Vec<String> {
     let mut phrases = Vec::from_iter(test.choice.job.map(|job| format!("job {job}")));
     let not_chosen = test.left_out(LeftOut::NotChosen);
     if !not_chosen.is_empty() {
-        phrases.push(format!("--only left out {}", count(&not_chosen)));
+        phrases.push(format!("{} left out by --only", count(&not_chosen)));
     }
     let skipped = skipped(test);
     if !skipped.is_empty() {

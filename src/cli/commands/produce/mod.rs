@@ -13,14 +13,14 @@ use chronik_client::producer::{
     Acked, Acks, AttemptError, Failed, Idempotence, OpenError, Producer, ProducerEvent,
     ProducerSettings, PushError,
 };
-use chronik_client::{CallError, ClientError, ErrorCode, LeaderlessPartition, bootstrap};
+use chronik_client::{CallError, ClientError, ErrorCode, LeaderlessPartition};
 use chronik_project::json_error_message;
 use chronik_registry::client::Encoder;
 use clap::builder::NonEmptyStringValueParser;
 use input::{Line, MAX_LINE, Source};
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use too_large::TooLarge;
+use too_large::{TooLarge, topic_limit};
 
 use super::bench::acks_parser;
 use crate::cli::context::duration::millis;
@@ -487,15 +487,4 @@ impl ProduceRun {
             "partitions": partitions,
         })
     }
-}
-
-async fn topic_limit(args: &Args, target: &Target) -> Option<String> {
-    let (admin, _) = bootstrap::connect_any(&target.brokers, ANSWER_TIMEOUT)
-        .await
-        .ok()?;
-    let configs = admin.topic_configs(&args.topic).await.ok()?;
-    configs
-        .into_iter()
-        .find(|entry| entry.name == MAX_BYTES)?
-        .value
 }

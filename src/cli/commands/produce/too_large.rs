@@ -1,6 +1,9 @@
 //! The error for a record that is too large.
 
-use super::MAX_BYTES;
+use chronik_client::bootstrap;
+
+use super::{ANSWER_TIMEOUT, Args, MAX_BYTES};
+use crate::cli::context::target::Target;
 use crate::cli::output::outcome::{Exit, Failure, FailureCode};
 
 /// A record that is too large, so retries do not help.
@@ -33,4 +36,16 @@ impl TooLarge {
             }
         }
     }
+}
+
+/// The topic's `max.message.bytes`. `None` if no broker reports it.
+pub(super) async fn topic_limit(args: &Args, target: &Target) -> Option<String> {
+    let (admin, _) = bootstrap::connect_any(&target.brokers, ANSWER_TIMEOUT)
+        .await
+        .ok()?;
+    let configs = admin.topic_configs(&args.topic).await.ok()?;
+    configs
+        .into_iter()
+        .find(|entry| entry.name == MAX_BYTES)?
+        .value
 }

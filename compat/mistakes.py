@@ -21,12 +21,11 @@ ONCE = "orders => invoices"
 # `.ci/full` runs all cases. They mostly wait, so several run at a time.
 QUICK = None
 JOBS = 6
-# The variants of billing_dead_letters.py that `produce-outage` finds.
 # By the name of a round: the variants of billing_dead_letters.py that it finds.
 DEAD_LETTER_MISTAKES = {
     "produce-outage": ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"],
     "batch-too-large": ["commits-then-resends", "ignores-dead-letter"],
-    "leader-kill": ["no-acks"],
+    "leader-kill": ["no-acks", "no-acks-late-commit"],
 }
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {

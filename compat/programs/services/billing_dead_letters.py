@@ -5,6 +5,7 @@ ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
+no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
@@ -19,8 +20,9 @@ GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.co
 # With ignores-flush, no send fails during the outage. So only a kill loses the records.
 DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
-DURABILITY = {"acks": 0} if "no-acks" in sys.argv else {"enable.idempotence": True}
+DURABILITY = {"acks": 0} if sys.argv[1].startswith("no-acks") else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
+COMMIT_DELAY = 0.3
 
 
 def send(topic, records):
@@ -33,13 +35,21 @@ def send(topic, records):
 
 
 consumer = Consumer({**CLUSTER, **GROUP})
-producer = Producer({**CLUSTER, **DURABILITY, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS})
+broker_errors = []
+producer = Producer(
+    {**CLUSTER, **DURABILITY, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS, "error_cb": broker_errors.append}
+)
 # This producer retries for five minutes, so only a kill loses its records.
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
+        broker_errors.clear()
         failed = send("invoices", orders)
+        if "no-acks-late-commit" in sys.argv:
+            producer.poll(COMMIT_DELAY)
+            if broker_errors:
+                sys.exit("a broker has failed before the commit")
         if "commits-then-resends" in sys.argv and failed:
             consumer.commit(asynchronous=False)
             failed = [record for record in failed if send("invoices", [record])]

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::mem::ManuallyDrop;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -21,7 +22,8 @@ const START_MS: u64 = 1_893_456_000_000;
 const LISTENER_PORTS: Range<u16> = 1024..32_768;
 
 thread_local! {
-    static WORLD: RefCell<Option<World>> = const { RefCell::new(None) };
+    /// It is never dropped, because an exit after a panic would then run the destructors of simulated processes.
+    static WORLD: RefCell<Option<ManuallyDrop<World>>> = const { RefCell::new(None) };
 }
 
 pub(super) struct World {
@@ -55,7 +57,7 @@ impl World {
             output: String::new(),
             clock_error_ms: 0,
         });
-        WORLD.set(Some(Self {
+        WORLD.set(Some(ManuallyDrop::new(Self {
             rng: StdRng::seed_from_u64(seed),
             elapsed: Duration::ZERO,
             machines: machines.collect(),
@@ -63,7 +65,7 @@ impl World {
             listeners: BTreeMap::new(),
             unused_ports: LISTENER_PORTS,
             links: Links::default(),
-        }));
+        })));
     }
 
     /// `use_world` must run no code of a process, because that code may need the world too.

@@ -25,7 +25,7 @@ JOBS = 6
 DEAD_LETTER_MISTAKES = {
     "produce-outage": ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"],
     "batch-too-large": ["commits-then-resends", "ignores-dead-letter"],
-    "leader-kill": ["no-acks", "no-acks-late-commit"],
+    "leader-kill": ["no-acks", "no-acks-late-commit", "no-acks-shipments"],
 }
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {
@@ -142,7 +142,7 @@ def only_round(binary, program, variant, *options):
 def dead_letters(binary, variant, round_name):
     """Only the variant `correct` may pass. The others lose records in that round."""
     options = ["--expect=orders -> invoices|dead", f"--only={round_name}"]
-    if variant == "ignores-shipment":
+    if variant in ("ignores-shipment", "no-acks-shipments"):
         options.append("--expect=orders -> shipments")
     code, data = only_round(binary, "billing_dead_letters.py", variant, *options)
     errors = [finding["kind"] for finding in data["findings"] if finding["severity"] == "error"]

@@ -1,11 +1,11 @@
-//! Keeps the passwords in a user's commands out of reports.
+//! Keeps the passwords in a user's commands and logs out of reports.
 
 use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// What precedes a password in a command.
-const KEYS: &str = r"(?i:pass|passwd|password|pwd|_auth|token|secret|api_?key)=|--pass(?:word)? |Bearer |(?:mongosh|sqlcmd)(?: .*?)? -[pP] |mysql(?: .*?)? -p|redis-cli(?: .*?)? -a |curl(?: .*?)? (?:-u|--user) [^\s:]*:";
+/// What precedes a password in a command, or in a line of a log.
+const KEYS: &str = r#"(?i:pass|passwd|password|pwd|_auth|token|secret|api_?key)=|(?i:password|api[-_]?key|cookie)['"]?: ?|(?i:authorization)['"]?: ?['"]?Basic |--pass(?:word)? |Bearer |(?:mongosh|sqlcmd)(?: .*?)? -[pP] |mysql(?: .*?)? -p|redis-cli(?: .*?)? -a |curl(?: .*?)? (?:-u|--user) [^\s:]*:"#;
 
 /// Each has the text before and after the password as its two groups. A reference to a variable is no password.
 static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
@@ -43,6 +43,8 @@ mod tests {
             "http://pay.test/charges?api_key=SECRET",
             "service app:SECRET@tcp(db:3306)/shop",
             "curl -u app:SECRET -H 'Authorization: Bearer SECRET'",
+            "headers={'X-Api-Key': 'SECRET', 'Cookie': 'SECRET', 'Authorization': 'Basic SECRET'}",
+            r#"{"user":"app","password":"SECRET"} Authorization: Basic SECRET"#,
             "mysql -u app -pSECRET shop",
             "PGPASSWORD=$PASSWORD psql postgres://app:$PASSWORD@localhost",
         ] {

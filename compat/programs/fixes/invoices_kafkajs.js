@@ -20,7 +20,7 @@ async function charge(order) {
 async function bill(sender, order) {
   await charge(order);
   const messages = [{ key: order.key, value: order.value }];
-  const ack = sender.send({ topic: "invoices", messages });
+  const ack = sender.send({ topic: "invoices", messages, acks: mistake === "no-acks" ? 0 : -1 });
   if (mistake !== "unawaited-send") await ack;
 }
 

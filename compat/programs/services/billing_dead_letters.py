@@ -6,6 +6,7 @@ ignores-flush        commits after 3 s, although `flush` has not sent all record
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
 no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
+no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 """
@@ -20,7 +21,7 @@ GROUP = {"group.id": "billing", "auto.offset.reset": "earliest", "enable.auto.co
 # With ignores-flush, no send fails during the outage. So only a kill loses the records.
 DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
-DURABILITY = {"acks": 0} if sys.argv[1].startswith("no-acks") else {"enable.idempotence": True}
+DURABILITY = {"acks": 0} if sys.argv[1] in ("no-acks", "no-acks-late-commit") else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
 COMMIT_DELAY = 0.3
 
@@ -41,6 +42,7 @@ producer = Producer(
 )
 # This producer retries for five minutes, so only a kill loses its records.
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
+shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
@@ -60,6 +62,10 @@ while True:
             sys.exit("a dead letter has failed")
         if "ignores-shipment" in sys.argv:
             send("shipments", orders)
+        if "no-acks-shipments" in sys.argv:
+            for order in orders:
+                shipping_producer.produce("shipments", order.value(), order.key())
+            shipping_producer.flush()
         try:
             consumer.commit(asynchronous=False)
         except KafkaException as error:

@@ -161,6 +161,17 @@ impl Checker {
         batches
     }
 
+    /// The values of `acks` with which the service has written to `topic`.
+    pub(super) fn acks_of(&self, topic: &str) -> BTreeSet<i16> {
+        self.recording
+            .traffic
+            .batches
+            .iter()
+            .filter(|batch| *batch.partition.topic == *topic)
+            .map(|batch| batch.acks)
+            .collect()
+    }
+
     /// The topics for which the service has committed offsets.
     pub(super) fn consumed_topics(&self) -> BTreeSet<&str> {
         let commits = &self.recording.traffic.commits;

@@ -169,6 +169,11 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     ),
     (
         Library::KafkaJs,
+        ClientChange::AllAcks,
+        "Pass `acks: -1` to `producer.send()`, which is the default.",
+    ),
+    (
+        Library::KafkaJs,
         ClientChange::OffsetsInTransaction,
         "Pass `autoCommit: false` to `consumer.run()`, and call `transaction.sendOffsets()` before `transaction.commit()`.",
     ),

@@ -20,7 +20,7 @@ pub(super) struct Diagnosis {
     pub changes: &'static [ClientChange],
     /// The kinds of warning that would only repeat this cause.
     pub restated_by: &'static [FindingKind],
-    /// What is wrong with the commit that has passed a lost record.
+    /// The mark for the commit that has passed a lost record.
     pub commit_mark: Option<Mark>,
 }
 
@@ -43,7 +43,7 @@ impl Diagnosis {
         }
     }
 
-    pub(super) const fn with_changes(self, changes: &'static [ClientChange]) -> Self {
+    const fn with_changes(self, changes: &'static [ClientChange]) -> Self {
         Self { changes, ..self }
     }
 
@@ -159,7 +159,7 @@ pub(super) const SKIPPED_WITH_BAD_RECORD: Diagnosis = Diagnosis::new(
 );
 
 pub(super) const SENT_WITHOUT_ACKS: Diagnosis = Diagnosis::new(
-    "The producer uses acks=0, so it does not learn that a broker has failed before it stored a write.",
+    "The producer uses acks=0, so it does not learn whether Kafka has stored a write.",
     "Let the producer wait for all replicas, and check the result of each send before you commit.",
 )
 .with_early_commit()
@@ -177,7 +177,7 @@ pub(super) const STARTED_WITHOUT_GROUP: Diagnosis = Diagnosis::new(
     "The consumer has no group, so Kafka keeps no offset for it. It began past the record.",
     "Give the consumer a group id, let it begin at the earliest record, and commit each record after its write.",
 )
-.with_changes(&[StartAtEarliest, CommitAfterWrite])
+.with_changes(&[StartAtEarliest, CommitAfterWrite, AwaitSend])
 .restated_by(SKIP_WARNINGS);
 
 pub(super) const CHANGED_GROUP: Diagnosis = Diagnosis::new(

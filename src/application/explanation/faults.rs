@@ -36,6 +36,13 @@ pub(super) fn has_lost_broker(traffic: &Traffic, window: &Window) -> bool {
     active_faults(traffic, window).any(|period| matches!(period.fault, Fault::Process(..)))
 }
 
+/// Whether the test has held back the produce requests for this topic, and no others.
+pub(super) fn has_held_writes(traffic: &Traffic, topic: &str, window: &Window) -> bool {
+    active_faults(traffic, window).any(|period| {
+        matches!(&period.fault, Fault::Client(client) if client.effect == ClientEffect::HoldWrites(topic.to_owned()))
+    })
+}
+
 /// The error code that a fault puts into responses.
 pub(super) fn injected_error(period: &FaultPeriod) -> Option<i16> {
     match &period.fault {

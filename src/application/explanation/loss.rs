@@ -1,6 +1,7 @@
 //! Explains an input without an output. Either a consumer has begun past the record, or
 //! [a commit has passed it](super::passed_record).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_report::{Mark, Participant};
@@ -9,7 +10,7 @@ use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, Tra
 
 use super::Analysis;
 use super::diagnosis::{self, Diagnosis};
-use super::faults::{active_faults, has_lost_broker};
+use super::faults::{active_faults, has_held_writes, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
 use super::writes::{WriteKind, ends_the_service, failed_writes};
@@ -253,7 +254,7 @@ fn is_start_position(traffic: &Traffic, commit: &CommittedOffset) -> bool {
 pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Option<Diagnosis> {
     let traffic = matching.times.traffic;
     let sequences = FirstBatchBySequence::new(traffic.batches.iter());
-    let mut outputs = traffic
+    let outputs = traffic
         .batches
         .iter()
         .filter(|batch| matching.recording.is_output(&batch.partition));
@@ -263,6 +264,21 @@ pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Opti
     {
         return Some(diagnosis::REUSED_SEQUENCE);
     }
-    (outputs.any(|batch| batch.acks == 0) && has_lost_broker(traffic, window))
+    let is_hit =
+        |topic: &str| has_lost_broker(traffic, window) || has_held_writes(traffic, topic, window);
+    let topics: BTreeSet<&str> = outputs
+        .filter(|batch| batch.acks == 0)
+        .map(|batch| &*batch.partition.topic)
+        .collect();
+    let is_in_rule = |topic: &str| {
+        matching
+            .rule
+            .outputs
+            .iter()
+            .any(|side| side.topic(|name| name == topic) == Some(topic))
+    };
+    topics
+        .into_iter()
+        .any(|topic| is_in_rule(topic) && is_hit(topic))
         .then_some(diagnosis::SENT_WITHOUT_ACKS)
 }

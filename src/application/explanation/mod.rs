@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use std::iter::{empty, once};
 use std::time::Duration;
 
+use chronik_model::rule::Side;
 use chronik_report::{ClientFix, Explanation, Step};
 use indexmap::IndexMap;
 
@@ -216,9 +217,17 @@ fn events_before(recording: &Recording, at: Duration) -> StepList<'_> {
 
 /// How the libraries of the service spell these changes. Empty for an unknown library.
 fn client_fixes(recording: &Recording, changes: &[ClientChange]) -> Vec<ClientFix> {
+    // A service that writes to no topic has no send to wait for.
+    let rules = &recording.options.rules;
+    let is_sink = !rules.is_empty()
+        && rules
+            .iter()
+            .flat_map(|rule| &rule.outputs)
+            .all(Side::is_store);
+    let applies = |change: &&ClientChange| !(is_sink && **change == ClientChange::AwaitSend);
     let mut fixes = Vec::new();
     for library in libraries(recording) {
-        let rows = changes.iter().filter_map(|change| {
+        let rows = changes.iter().filter(applies).filter_map(|change| {
             CLIENT_FIXES
                 .iter()
                 .find(|(own, known, _)| *own == library && known == change)

@@ -2,15 +2,14 @@
 //!
 //! The events between its last fetch and the moment when the service went on without it show why the output is missing.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
-use chronik_model::rule::Side;
 use chronik_report::Mark;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind, SentBatch};
 use chronik_supervisor::{Fault, FaultApi, ServiceFault};
 
 use super::Analysis;
-use super::client_fixes::ClientChange;
 use super::diagnosis::{self, Diagnosis};
 use super::faults::{has_cut_off_dependency, has_lost_broker};
 use super::loss::lost_by_producer;
@@ -114,7 +113,7 @@ impl<'a> PassedRecord<'a> {
         if is_early && interruption.is_some() {
             self.add_resumption(&mut steps, until);
         }
-        steps.conclude(self.for_output(diagnosis))
+        steps.conclude(diagnosis)
     }
 
     /// Adds the steps that only this cause needs.
@@ -163,7 +162,9 @@ impl<'a> PassedRecord<'a> {
             _ if self.possible_dead_letter().is_some() => diagnosis::WRITTEN_ELSEWHERE,
             _ if self.follows_failed_transaction() => diagnosis::COMMITTED_AFTER_ABORT,
             // A dead letter follows a failed write, so the send is the later failure.
-            _ if has_ignored(WriteKind::Kafka) => diagnosis::COMMITTED_AFTER_FAILED_SEND,
+            _ if has_ignored(WriteKind::Kafka) && !self.is_retrying_at_commit() => {
+                diagnosis::COMMITTED_AFTER_FAILED_SEND
+            }
             _ if has_ignored(WriteKind::Dependency) && self.fetches.len() >= MIN_ATTEMPTS => {
                 diagnosis::GAVE_UP_ON_WRITE
             }
@@ -174,10 +175,10 @@ impl<'a> PassedRecord<'a> {
             _ if self.follows_bad_input() => diagnosis::SKIPPED_WITH_BAD_RECORD,
             Some(InterruptionKind::Stop) => diagnosis::COMMITTED_ON_STOP,
             Some(InterruptionKind::Crash) => self.early_commit(),
-            _ if is_unfinished => self.early_commit(),
             _ if writes_to_kafka && has_lost_broker(traffic, &until_commit) => {
                 diagnosis::COMMITTED_DURING_OUTAGE
             }
+            _ if is_unfinished => self.early_commit(),
             Some(InterruptionKind::Rebalance) => diagnosis::COMMITTED_ON_REVOKE,
             None if self.fetches.len() > 1 => diagnosis::SKIPPED_ON_REDELIVERY,
             None if has_ignored(WriteKind::RefusedByDependency) => {
@@ -300,14 +301,19 @@ impl<'a> PassedRecord<'a> {
         }
     }
 
-    /// A service that writes to no topic has no send to wait for.
-    fn for_output(&self, diagnosis: Diagnosis) -> Diagnosis {
-        let is_sink = self.matching.rule.outputs.iter().all(Side::is_store);
-        if is_sink && diagnosis.changes == diagnosis::COMMITTED_FIRST.changes {
-            diagnosis.with_changes(&[ClientChange::CommitAfterWrite])
-        } else {
-            diagnosis
-        }
+    /// Whether the producer was still retrying at the commit: it later sent each record again that had failed before.
+    fn is_retrying_at_commit(&self) -> bool {
+        let batches = &self.matching.times.traffic.batches;
+        let (before, after): (Vec<_>, Vec<_>) = batches
+            .iter()
+            .filter(|batch| self.last_attempt.contains(&batch.ended))
+            .partition(|batch| batch.sent <= self.commit.at);
+        let resent: HashSet<_> = after
+            .iter()
+            .flat_map(|batch| batch.unacked_hashes())
+            .collect();
+        let mut failed = before.iter().flat_map(|batch| batch.unacked_hashes());
+        !resent.is_empty() && failed.all(|digest| resent.contains(digest))
     }
 
     fn add_aborted_output(&self, steps: &mut StepList<'_>) {

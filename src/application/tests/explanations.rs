@@ -244,6 +244,41 @@ fn a_kill_after_the_service_went_on_is_not_the_cause_of_a_loss() {
 }
 
 #[test]
+fn a_commit_while_the_producer_still_retries_is_too_early_and_the_kill_is_a_step() {
+    let retrying = half_done().failed("b").committed(2).failed("b").after(3);
+    let explanation = explanation(retrying.fault(APP_KILL).after(1));
+    let cause = explanation.cause.unwrap();
+    assert!(cause.contains("before its output was stored"), "{cause}");
+    let mut texts = explanation.steps.iter().map(|step| &step.text);
+    assert!(texts.any(|text| text.contains("kills the service")));
+}
+
+#[test]
+fn a_held_write_is_explained_by_the_kill_of_its_broker() {
+    let held = half_done()
+        .fault(hold(FaultApi::Produce))
+        .fault(KILL)
+        .after(1);
+    let cause = explanation(held.committed(2)).cause.unwrap();
+    assert!(
+        cause.starts_with("While a broker was unavailable"),
+        "{cause}"
+    );
+}
+
+#[test]
+fn a_held_write_without_acks_is_explained_by_that_setting() {
+    let hold = ClientFault::for_all(ClientEffect::HoldWrites("out".into()));
+    let held = half_done()
+        .last(|batch| batch.acks = 0)
+        .fault(Fault::Client(hold));
+    let cause = explanation(held.committed(2).fault(APP_KILL))
+        .cause
+        .unwrap();
+    assert!(cause.contains("acks=0"), "{cause}");
+}
+
+#[test]
 fn only_a_known_library_gets_a_fix_in_its_own_words() {
     let libraries = |run| {
         let mut names: Vec<_> = explanation(run)

@@ -105,6 +105,7 @@ pub(super) trait Environment {
 pub(super) struct ClusterProperties {
     /// For people, such as `kafka 4.4.0`.
     pub description: String,
+    pub nodes: usize,
     pub request_timeout: Duration,
     /// How long the partitions of a killed node have no leader, at least.
     pub election_delay: Duration,

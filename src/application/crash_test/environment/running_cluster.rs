@@ -43,6 +43,7 @@ impl<'a> RunningCluster<'a> {
             handle,
             properties: ClusterProperties {
                 description: crate::describe_broker(spec),
+                nodes: spec.node_count(),
                 request_timeout: reader.timeout,
                 election_delay: spec.settings.election_delay(),
             },

@@ -3,10 +3,10 @@
 
 use chronik_client::admin::CoordinatorOf;
 use chronik_model::NodeId;
-use chronik_supervisor::{Fault, FaultApi, ProcessFault};
+use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi, ProcessFault};
 use tokio::time::Instant;
 
-use super::shared::requests::{hold_write_to, missed, used_leaders};
+use super::shared::requests::{feed_until_hit, hold_write_to, used_leaders};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
@@ -17,34 +17,49 @@ const MIN_REPLICAS: usize = 3;
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    // A producer with `acks=0` has no regular output, because none of its requests is seen to succeed.
+    let checker = harness.checker();
+    if let Some(topic) = checker.busiest_output(|topic| checker.acks_of(topic).contains(&0)) {
+        let topic = topic.to_owned();
+        return lose_write_without_acks(harness, &topic).await;
+    }
     let output = harness.regular_output().or_else(|| {
         let is_regular = |topic: &str| harness.profile().is_regular_output(topic);
-        harness.checker().busiest_output(is_regular)
+        checker.busiest_output(is_regular)
     });
-    let leaders = used_leaders(harness, output).await?;
-    let leader = leaders
-        .first()
-        .ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))?;
+    let leader = last_used_leader(harness, output).await?;
     if output.is_some() {
         // Otherwise only chance decides whether a write waits for the dead broker, which may also lead its input.
-        let is_held = hold_write_to(harness, *leader).await?;
-        if writes_without_acks(harness) {
-            if !is_held {
-                return Err(missed(FaultApi::Produce));
-            }
-            // The held write is lost for good only once its input is committed. If the broker also coordinates the group,
-            // an earlier kill would fail that commit, and the service would process the input again.
-            let time_to_commit = harness.profile().time_to_commit();
-            harness.pass_time(Load::Steady, time_to_commit).await?;
-        }
+        hold_write_to(harness, leader).await?;
     }
-    kill(harness, *leader).await.map(drop)
+    kill(harness, leader).await.map(drop)
 }
 
-fn writes_without_acks(harness: &Harness<'_>) -> bool {
-    let batches = &harness.checker().recording.traffic.batches;
-    batches.iter().any(|batch| batch.acks == 0)
+/// For an output `topic` that the service writes with `acks=0`. Such a service cannot notice a lost write, so the round never
+/// passes: if no record is lost, the fault has missed.
+async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outcome {
+    let leader = last_used_leader(harness, Some(topic)).await?;
+    // A held write to another topic could wait for its ack, and so keep the service from committing.
+    let hold = ClientFault {
+        client: None,
+        nodes: Some(vec![leader]),
+        effect: ClientEffect::HoldWrites(topic.to_owned()),
+    };
+    let hold = harness.inject(Fault::Client(hold)).await?;
+    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady).await?;
+    // The held write is lost for good only once its input is committed. If the broker also coordinates the group, an
+    // earlier kill would fail that commit, and the service would process the input again.
+    let time_to_commit = harness.profile().time_to_commit();
+    harness.pass_time(Load::Steady, time_to_commit).await?;
+    kill(harness, leader).await?;
+    Err(RoundEnd::undecided(format!(
+        "the service writes to {topic} with acks=0, which can lose records, although this kill has lost none; set acks=all"
+    )))
+}
+
+async fn last_used_leader(harness: &Harness<'_>, output: Option<&str>) -> Outcome<NodeId> {
+    let leaders = used_leaders(harness, output).await?;
+    let leader = leaders.first().copied();
+    leader.ok_or_else(|| RoundEnd::missed("no partition of the service has a leader"))
 }
 
 /// Kills the coordinator of the group that has committed last.
@@ -83,6 +98,11 @@ async fn kill_coordinator(
 
 /// Returns when the service has caught up without the node. The result is the number of commits before the kill.
 async fn kill(harness: &mut Harness<'_>, node: NodeId) -> Outcome<u64> {
+    if harness.environment().properties().nodes < MIN_REPLICAS {
+        return Err(RoundEnd::not_tested(format!(
+            "a cluster cannot go on without one of its brokers unless it has {MIN_REPLICAS}; raise --nodes"
+        )));
+    }
     let partitions = harness.environment().leaders().await?.len();
     harness
         .inject(Fault::Process(node, ProcessFault::Kill))

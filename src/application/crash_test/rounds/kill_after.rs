@@ -3,7 +3,7 @@
 use chronik_supervisor::{ClientEffect, FaultApi, KafkaError};
 
 use super::shared::requests::{feed_until_fetched, hit_request};
-use super::shared::{ATTEMPTS, for_each_output};
+use super::shared::{ATTEMPTS, for_each_acked_output};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::harness::Harness;
 
@@ -22,7 +22,7 @@ pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     }
     if step == FaultApi::Produce && harness.profile().output_topics.len() > 1 {
         harness.catch_up().await?;
-        for_each_output(harness, kill_after_write_to).await?;
+        for_each_acked_output(harness, kill_after_write_to).await?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use chronik_supervisor::{ClientEffect, FaultApi, FaultId, KafkaError, RequestFeature, Situation};
 use tokio::time::Instant;
 
-use super::shared::for_each_output;
+use super::shared::for_each_acked_output;
 use super::shared::outage::wait_for_exit_or_outage;
 use super::shared::requests::build_backlog;
 use crate::crash_test::error::{Outcome, RoundEnd};
@@ -42,12 +42,12 @@ impl Burst {
 
 pub(super) async fn retry_burst(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
-    for_each_output(harness, retry_burst_to_topic).await
+    for_each_acked_output(harness, retry_burst_to_topic).await
 }
 
 pub(super) async fn refuse_as_too_large(harness: &mut Harness<'_>) -> Outcome {
     require_batches(harness).await?;
-    for_each_output(harness, refuse_batches_to_topic).await
+    for_each_acked_output(harness, refuse_batches_to_topic).await
 }
 
 /// Loses the ack of the first batch while the service still sends the others. Then lets the producer fill its batches, and

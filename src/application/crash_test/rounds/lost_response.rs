@@ -3,7 +3,7 @@
 use chronik_supervisor::FaultApi;
 
 use super::shared::requests::{build_backlog, hit_request, wait_until_used};
-use super::shared::{ATTEMPTS, for_each_output, repeat};
+use super::shared::{ATTEMPTS, for_each_acked_output, repeat};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
@@ -13,7 +13,7 @@ use crate::fault::lost_response;
 pub(super) async fn run(harness: &mut Harness<'_>, step: FaultApi) -> Outcome {
     if step == FaultApi::Produce {
         return repeat(harness, ATTEMPTS, async |harness| {
-            for_each_output(harness, lose_ack_in_backlog).await
+            for_each_acked_output(harness, lose_ack_in_backlog).await
         })
         .await;
     }

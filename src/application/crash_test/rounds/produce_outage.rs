@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_supervisor::traffic::{SentBatch, Traffic};
 use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 
-use super::shared::for_each_output;
+use super::shared::for_each_acked_output;
 use super::shared::messages::{batch_timeout, record_fault};
 use super::shared::outage::{
     OutageBounds, has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
@@ -23,7 +23,7 @@ use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
 const STEP: FaultApi = FaultApi::Produce;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_output(harness, test_output).await?;
+    for_each_acked_output(harness, test_output).await?;
     match harness.activity().transaction_timeout {
         Some(timeout) if timeout >= outage_bounds(harness).minimum => {
             let seconds = timeout.as_secs();

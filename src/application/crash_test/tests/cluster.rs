@@ -108,6 +108,7 @@ impl ModelCluster {
         };
         let properties = ClusterProperties {
             description: "model".into(),
+            nodes: 3,
             request_timeout: Duration::from_secs(3),
             election_delay: Duration::ZERO,
         };

@@ -12,7 +12,7 @@ use self::injection::Injection;
 pub(super) use self::provocation::needs_batch;
 use self::provocation::{Provocation, change_leader, fail_first_of_queue};
 use super::Round;
-use super::shared::{ATTEMPTS, for_each_output};
+use super::shared::{ATTEMPTS, for_each_acked_output};
 use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
@@ -85,7 +85,7 @@ async fn test_errors(harness: &mut Harness<'_>, single: Round) -> Outcome {
         let output = harness.checker().main_output().map(str::to_owned);
         return provoke_errors(harness, single, output.as_deref()).await;
     }
-    for_each_output(harness, async |harness, output| {
+    for_each_acked_output(harness, async |harness, output| {
         let outcome = provoke_errors(harness, single, output).await;
         end_with(harness.recover_from_defects(outcome).await?)
     })

@@ -35,6 +35,20 @@ pub(super) async fn repeat(
     attempt(harness).await
 }
 
+/// Like [`for_each_output`], for a fault that hits a response. Leaves out the topics that get only writes with `acks=0`.
+pub(super) async fn for_each_acked_output(
+    harness: &mut Harness<'_>,
+    test: impl AsyncFn(&mut Harness<'_>, Option<&str>) -> Outcome,
+) -> Outcome {
+    for_each_output(harness, async |harness, topic| match topic {
+        Some(topic) if harness.checker().acks_of(topic) == [0].into() => Err(RoundEnd::Status(
+            RoundStatus::NotApplicable(format!("the service writes to {topic} with acks=0")),
+        )),
+        _ => test(harness, topic).await,
+    })
+    .await
+}
+
 /// Aims a fault at each output topic in turn, because a service may handle errors differently for each. The topic is
 /// `None` if the service has written to no output topic of a rule. The result is "not applicable" only if it is so for
 /// all topics.

@@ -63,15 +63,16 @@ pub(crate) async fn feed_until_hit(
 }
 
 /// Holds the produce requests to one node, and feeds the service until it has sent one, or for the time of a step.
-/// Returns whether a request is held.
-pub(crate) async fn hold_write_to(harness: &mut Harness<'_>, node: NodeId) -> Outcome<bool> {
+pub(crate) async fn hold_write_to(harness: &mut Harness<'_>, node: NodeId) -> Outcome {
     let hold = ClientFault {
         client: None,
         nodes: Some(vec![node]),
         effect: ClientEffect::HoldRequests(FaultApi::Produce),
     };
     let hold = harness.inject(Fault::Client(hold)).await?;
-    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady).await
+    feed_until_hit(harness, FaultApi::Produce, hold, Load::Steady)
+        .await
+        .map(drop)
 }
 
 /// Waits until a fault for a single produce request has hit it.

@@ -137,12 +137,14 @@ fn is_failed_output(recording: &Recording, batch: &SentBatch) -> bool {
         && (recording.is_output(&batch.partition) || !recording.is_input(&batch.partition))
 }
 
-/// Whether a connection that ended at this time ended with its process. A commit after it shows that the process went on.
-fn has_ended_with_service(traffic: &Traffic, at: Duration) -> bool {
+/// Whether a connection that ended `at` this time ended with its process, which was still running at `sent`. A commit after
+/// the end of the connection shows that the process went on.
+fn has_ended_with_service(traffic: &Traffic, sent: Duration, at: Duration) -> bool {
     let end = traffic
         .faults
         .iter()
-        .find(|period| ends_the_service(period) && period.began.abs_diff(at) <= CLOSE_WINDOW);
+        .filter(|period| ends_the_service(period) && period.began >= sent)
+        .find(|period| period.began.abs_diff(at) <= CLOSE_WINDOW);
     end.is_some_and(|end| {
         !traffic
             .commits
@@ -157,9 +159,15 @@ pub(super) fn failed_batch(participants: Participants<'_>, batch: &SentBatch) ->
         BatchResult::Unacked { error, .. } => error,
         BatchResult::Acked { .. } => None,
     };
-    let is_noticed = error.is_some() || !has_ended_with_service(traffic, batch.ended);
     let is_held = produce_holds(traffic)
         .any(|hold| hold.began <= batch.sent && hold.ended.is_none_or(|ended| ended >= batch.sent));
+    // The relay records a held batch only when its connection ends.
+    let sent = if is_held {
+        batch.sent.saturating_sub(CLOSE_WINDOW)
+    } else {
+        batch.sent
+    };
+    let is_noticed = error.is_some() || !has_ended_with_service(traffic, sent, batch.ended);
     let sends = format!("sends a batch to {}", batch.partition.topic);
     let action = match error {
         Some(code) => Some(format!("{sends}, and gets {}", ErrorCode(code).name())),
@@ -193,7 +201,7 @@ fn failed_request(
     let traffic = &participants.recording.traffic;
     let is_noticed = |at: &Duration| match request.result {
         RequestResult::Answered => false,
-        RequestResult::NoResponse => !has_ended_with_service(traffic, *at),
+        RequestResult::NoResponse => !has_ended_with_service(traffic, request.sent, *at),
         _ => true,
     };
     let noticed = request.ended.filter(is_noticed);

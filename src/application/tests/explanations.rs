@@ -279,6 +279,23 @@ fn a_held_write_without_acks_is_explained_by_that_setting() {
 }
 
 #[test]
+fn a_kill_just_before_a_request_does_not_hide_that_the_service_ignored_its_failure() {
+    let restarted = run()
+        .expect("in -> exec:ids")
+        .with_store(&["a"])
+        .stored("in", "ab")
+        .fault(APP_KILL);
+    let failed = restarted
+        .fetched(0, 2)
+        .requested("BEGIN", RequestResult::NoResponse);
+    let cause = explanation(failed.committed(2)).cause.unwrap();
+    assert!(
+        cause.starts_with("A request to the dependency failed"),
+        "{cause}"
+    );
+}
+
+#[test]
 fn only_a_known_library_gets_a_fix_in_its_own_words() {
     let libraries = |run| {
         let mut names: Vec<_> = explanation(run)

@@ -25,7 +25,7 @@ JOBS = 6
 DEAD_LETTER_MISTAKES = {
     "produce-outage": ["ignores-dead-letter", "ignores-flush", "ignores-shipment", "one-by-one", "unawaited-letter"],
     "batch-too-large": ["commits-then-resends", "ignores-dead-letter"],
-    "leader-kill": ["no-acks", "no-acks-late-commit", "no-acks-shipments"],
+    "leader-kill": ["no-acks", "no-acks-late-commit", "no-acks-later", "no-acks-shipments"],
 }
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {

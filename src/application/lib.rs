@@ -159,6 +159,13 @@ impl Recording {
             .any(|side| self.sides(partition).contains(side))
     }
 
+    /// Whether the partition is an output of a rule, or may be one because a rule reads its outputs with a command.
+    fn may_be_output(&self, partition: &Partition) -> bool {
+        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
+        self.is_output(partition)
+            || (outputs.any(|side| matches!(side, Side::Command(_))) && !self.is_input(partition))
+    }
+
     fn sides(&self, partition: &Partition) -> &[Side] {
         self.topics
             .logs

@@ -6,6 +6,7 @@ ignores-flush        commits after 3 s, although `flush` has not sent all record
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
 no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
+no-acks-later        changes to acks=0 once a broker has failed
 no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
@@ -46,6 +47,8 @@ shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in s
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
+        if "no-acks-later" in sys.argv and broker_errors:
+            producer = Producer({**CLUSTER, "acks": 0})
         broker_errors.clear()
         failed = send("invoices", orders)
         if "no-acks-late-commit" in sys.argv:

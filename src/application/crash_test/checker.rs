@@ -172,6 +172,16 @@ impl Checker {
             .collect()
     }
 
+    /// The topics that the service has written with `acks=0`, and that a rule reads, or may read with a command.
+    pub(super) fn outputs_without_acks(&self) -> BTreeSet<String> {
+        let batches = self.recording.traffic.batches.iter();
+        let topics: BTreeSet<&str> = batches
+            .filter(|batch| batch.acks == 0 && self.recording.may_be_output(&batch.partition))
+            .map(|batch| &*batch.partition.topic)
+            .collect();
+        topics.into_iter().map(str::to_owned).collect()
+    }
+
     /// The topics for which the service has committed offsets.
     pub(super) fn consumed_topics(&self) -> BTreeSet<&str> {
         let commits = &self.recording.traffic.commits;

@@ -244,6 +244,7 @@ impl<'a> CrashTest<'a> {
         };
         self.result.rounds.push(result.clone());
         self.repeat_round_for_early_commits();
+        self.repeat_round_for_writes_without_acks();
         Ok(result)
     }
 
@@ -347,6 +348,16 @@ impl<'a> CrashTest<'a> {
         {
             self.has_repeated_round = true;
             rounds.remove(index);
+        }
+    }
+
+    /// Lets `leader-kill` run again if it has passed before the service began to write to a topic with `acks=0`.
+    fn repeat_round_for_writes_without_acks(&mut self) {
+        let topics = self.harness.checker().outputs_without_acks();
+        if !self.is_over && !topics.is_subset(&self.harness.profile().topics_that_may_lose_writes) {
+            self.result.rounds.retain(|result| {
+                !(result.round.is_leader_kill() && result.status == RoundStatus::Passed)
+            });
         }
     }
 

@@ -36,11 +36,10 @@ pub(super) fn has_lost_broker(traffic: &Traffic, window: &Window) -> bool {
     active_faults(traffic, window).any(|period| matches!(period.fault, Fault::Process(..)))
 }
 
-/// Whether the test has held back the produce requests for this topic, and no others.
-pub(super) fn has_held_writes(traffic: &Traffic, topic: &str, window: &Window) -> bool {
-    active_faults(traffic, window).any(|period| {
-        matches!(&period.fault, Fault::Client(client) if client.effect == ClientEffect::HoldWrites(topic.to_owned()))
-    })
+/// Whether a fault has had this effect on the requests of clients.
+pub(super) fn has_had_effect(traffic: &Traffic, effect: &ClientEffect, window: &Window) -> bool {
+    active_faults(traffic, window)
+        .any(|period| matches!(&period.fault, Fault::Client(client) if client.effect == *effect))
 }
 
 /// The error code that a fault puts into responses.

@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use chronik_model::rule::Side;
 use chronik_report::{Mark, Participant};
-use chronik_supervisor::Fault;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, Traffic};
+use chronik_supervisor::{ClientEffect, Fault, FaultApi};
 
 use super::Analysis;
 use super::diagnosis::{self, Diagnosis};
-use super::faults::{active_faults, has_held_writes, has_lost_broker};
+use super::faults::{active_faults, has_had_effect, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
 use super::writes::{WriteKind, ends_the_service, failed_writes};
@@ -254,31 +255,32 @@ fn is_start_position(traffic: &Traffic, commit: &CommittedOffset) -> bool {
 pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Option<Diagnosis> {
     let traffic = matching.times.traffic;
     let sequences = FirstBatchBySequence::new(traffic.batches.iter());
-    let outputs = traffic
+    let mut outputs = traffic
         .batches
         .iter()
         .filter(|batch| matching.recording.is_output(&batch.partition));
-    if outputs
-        .clone()
-        .any(|batch| window.contains(&batch.sent) && sequences.is_reuse(batch))
-    {
+    if outputs.any(|batch| window.contains(&batch.sent) && sequences.is_reuse(batch)) {
         return Some(diagnosis::REUSED_SEQUENCE);
     }
-    let is_hit =
-        |topic: &str| has_lost_broker(traffic, window) || has_held_writes(traffic, topic, window);
-    let topics: BTreeSet<&str> = outputs
+    let topics: BTreeSet<&str> = traffic
+        .batches
+        .iter()
         .filter(|batch| batch.acks == 0)
         .map(|batch| &*batch.partition.topic)
         .collect();
-    let is_in_rule = |topic: &str| {
-        matching
-            .rule
-            .outputs
-            .iter()
-            .any(|side| side.topic(|name| name == topic) == Some(topic))
+    let has_had = |effect| has_had_effect(traffic, &effect, window);
+    let has_hit_all_topics =
+        has_lost_broker(traffic, window) || has_had(ClientEffect::HoldRequests(FaultApi::Produce));
+    let has_lost_write = |topic: &str| {
+        let is_held = has_had(ClientEffect::HoldWrites(topic.to_owned()));
+        matching.rule.outputs.iter().any(|side| match side {
+            // A command may read any topic, so only a fault at this one shows the cause.
+            Side::Command(_) => is_held,
+            _ => side.topic(|name| name == topic) == Some(topic) && (is_held || has_hit_all_topics),
+        })
     };
     topics
         .into_iter()
-        .any(|topic| is_in_rule(topic) && is_hit(topic))
+        .any(has_lost_write)
         .then_some(diagnosis::SENT_WITHOUT_ACKS)
 }

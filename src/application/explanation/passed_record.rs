@@ -301,7 +301,8 @@ impl<'a> PassedRecord<'a> {
         }
     }
 
-    /// Whether the producer was still retrying at the commit: it later sent each record again that had failed before.
+    /// Whether the producer was still retrying at the commit: it later sent a record again of the first batch that had
+    /// failed for each partition. The other records wait behind that one, for example after a batch has been split.
     fn is_retrying_at_commit(&self) -> bool {
         let batches = &self.matching.times.traffic.batches;
         let (before, after): (Vec<_>, Vec<_>) = batches
@@ -312,8 +313,17 @@ impl<'a> PassedRecord<'a> {
             .iter()
             .flat_map(|batch| batch.unacked_hashes())
             .collect();
-        let mut failed = before.iter().flat_map(|batch| batch.unacked_hashes());
-        !resent.is_empty() && failed.all(|digest| resent.contains(digest))
+        let mut partitions = HashSet::new();
+        let mut first_failures = before.iter().filter(|batch| {
+            !batch.unacked_hashes().is_empty() && partitions.insert(&batch.partition)
+        });
+        !resent.is_empty()
+            && first_failures.all(|batch| {
+                batch
+                    .unacked_hashes()
+                    .iter()
+                    .any(|hash| resent.contains(hash))
+            })
     }
 
     fn add_aborted_output(&self, steps: &mut StepList<'_>) {

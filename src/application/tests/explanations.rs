@@ -268,14 +268,18 @@ fn a_held_write_is_explained_by_the_kill_of_its_broker() {
 
 #[test]
 fn a_held_write_without_acks_is_explained_by_that_setting() {
-    let hold = ClientFault::for_all(ClientEffect::HoldWrites("out".into()));
-    let held = half_done()
-        .last(|batch| batch.acks = 0)
-        .fault(Fault::Client(hold));
-    let cause = explanation(held.committed(2).fault(APP_KILL))
-        .cause
-        .unwrap();
-    assert!(cause.contains("acks=0"), "{cause}");
+    for hold in [
+        ClientEffect::HoldWrites("out".into()),
+        ClientEffect::HoldRequests(FaultApi::Produce),
+    ] {
+        let held = half_done()
+            .last(|batch| batch.acks = 0)
+            .fault(Fault::Client(ClientFault::for_all(hold)));
+        let cause = explanation(held.committed(2).fault(APP_KILL))
+            .cause
+            .unwrap();
+        assert!(cause.contains("acks=0"), "{cause}");
+    }
 }
 
 #[test]

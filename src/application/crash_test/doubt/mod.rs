@@ -31,6 +31,9 @@ pub(super) async fn find_doubt(
     if let Some(doubt) = explain_by_old_offsets(harness, report) {
         return Ok(Some(doubt));
     }
+    if report.has(FindingKind::StoppedConsumer) && is_still_starting(harness) {
+        return Ok(Some("the service has not connected to Kafka since the test started it again; if it starts slowly or the machine is busy, raise --timeout, and otherwise look in its log for what it waits for".into()));
+    }
     // If the test cannot search the outputs, the failure stands.
     if let Ok(Some(doubt)) = wrong_place::explain_by_wrong_place(harness, report).await {
         return Ok(Some(doubt));
@@ -60,6 +63,12 @@ pub(super) async fn find_doubt(
         Some(doubt) => Ok(Some(doubt)),
         None => amount::explain_by_change_without_input(harness, report).await,
     }
+}
+
+/// Whether no connection to Kafka has been opened since the start of the newest instance.
+fn is_still_starting(harness: &Harness<'_>) -> bool {
+    let newest = harness.instances().lives().last();
+    newest.is_some_and(|life| life.earlier_connections == harness.activity().connections)
 }
 
 fn explain_by_old_offsets(harness: &Harness<'_>, report: &ApplicationReport) -> Option<String> {

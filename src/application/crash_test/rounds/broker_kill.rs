@@ -3,7 +3,7 @@
 
 use chronik_client::admin::CoordinatorOf;
 use chronik_model::NodeId;
-use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi, ProcessFault};
+use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi, HealScope, ProcessFault};
 use tokio::time::Instant;
 
 use super::shared::requests::{feed_until_hit, hold_write_to, used_leaders};
@@ -17,11 +17,14 @@ const MIN_REPLICAS: usize = 3;
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    let checker = harness.checker();
-    if let Some(topic) = checker.busiest_output(|topic| checker.acks_of(topic).contains(&0)) {
-        let topic = topic.to_owned();
-        return lose_write_without_acks(harness, &topic).await;
+    for topic in harness.checker().outputs_without_acks() {
+        lose_write_without_acks(harness, &topic).await?;
+        harness.environment().heal(HealScope::All).await?;
+        harness.catch_up().await?;
+        let profile = harness.profile_mut();
+        profile.topics_that_may_lose_writes.insert(topic);
     }
+    let checker = harness.checker();
     let output = harness.regular_output().or_else(|| {
         let is_regular = |topic: &str| harness.profile().is_regular_output(topic);
         checker.busiest_output(is_regular)
@@ -34,8 +37,8 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
     kill(harness, leader).await.map(drop)
 }
 
-/// For an output `topic` that the service writes with `acks=0`. Such a service cannot notice a lost write, so the round never
-/// passes: if no record is lost, the fault has missed.
+/// For a `topic` that the service writes with `acks=0`, so that it cannot notice a lost write. If a rule names the topic as an
+/// output and no record is lost, the fault has missed, and the round does not pass.
 async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outcome {
     let leader = last_used_leader(harness, Some(topic)).await?;
     // A held write to another topic could wait for its ack, and so keep the service from committing.
@@ -51,6 +54,13 @@ async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outc
     let time_to_commit = harness.profile().time_to_commit();
     harness.pass_time(Load::Steady, time_to_commit).await?;
     kill(harness, leader).await?;
+    if harness
+        .checker()
+        .busiest_output(|output| output == topic)
+        .is_none()
+    {
+        return Ok(());
+    }
     Err(RoundEnd::undecided(format!(
         "the service writes to {topic} with acks=0, which can lose records, although this kill has lost none; set acks=all"
     )))

@@ -228,6 +228,10 @@ impl Round {
         self.kind.name == table::KILL_BEFORE && self.step == Some(FaultApi::Produce)
     }
 
+    pub(crate) fn is_leader_kill(self) -> bool {
+        self.kind.name == table::LEADER_KILL
+    }
+
     /// Whether the round makes a service write its dead letters, if it has any.
     pub(super) fn causes_dead_letters(self) -> bool {
         [table::DEPENDENCY_OUTAGE, table::WRITE_ERROR].contains(&self.kind.name)

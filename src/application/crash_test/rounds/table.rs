@@ -20,6 +20,7 @@ pub(super) const DEPENDENCY_OUTAGE: &str = "dependency-outage";
 pub(super) const WRITE_ERROR: &str = "write-error";
 pub(super) const KILL_AFTER_WRITE: &str = "kill-after-write";
 pub(super) const KILL_BEFORE: &str = "kill-before-{step}";
+pub(super) const LEADER_KILL: &str = "leader-kill";
 pub(super) const KILL_AFTER: &str = "kill-after-{step}";
 pub(super) const SECOND_INSTANCE: &str = "second-instance";
 
@@ -205,7 +206,7 @@ pub(super) static KINDS: &[RoundKind] = &[
         run: Once(|harness| Box::pin(refused_commit::run(harness))),
     },
     RoundKind {
-        name: "leader-kill",
+        name: LEADER_KILL,
         description: "The test killed a broker. Its partitions had no leader until the failover, which takes 9 s by default, as in Apache Kafka. The broker stayed down until the service had caught up.",
         needs: &[],
         selection: Selection::Default,

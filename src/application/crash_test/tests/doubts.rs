@@ -16,6 +16,15 @@ fn assert_doubt(report: ApplicationReport, words: &str) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_service_that_is_still_starting_after_a_kill_has_not_stopped_consuming() {
+    let subject = AT_LEAST_ONCE.with(Mistake::RestartsSlowly);
+    assert_doubt(
+        subject.test(&["kill-after-fetch"]).await,
+        "has not connected to Kafka",
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_service_that_has_processed_nothing_gets_no_verdict() {
     for subject in [AT_LEAST_ONCE, SINK, BALANCE] {
         let subject = subject.with(Mistake::WritesNothing);

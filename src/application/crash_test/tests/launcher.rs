@@ -32,9 +32,13 @@ impl Launcher for ModelService {
     async fn start(&self, number: u32) -> Result<Box<dyn Process>, CrashTestError> {
         let is_frozen = watch::Sender::new(false);
         let sigterm = CancellationToken::new();
-        let instance = ServiceInstance::new(self.clone(), number, is_frozen.subscribe());
         let mut task = JoinSet::new();
-        task.spawn(instance.run(sigterm.clone()));
+        if self.restarts_slowly() {
+            task.spawn(tokio::time::sleep(std::time::Duration::from_hours(1)));
+        } else {
+            let instance = ServiceInstance::new(self.clone(), number, is_frozen.subscribe());
+            task.spawn(instance.run(sigterm.clone()));
+        }
         Ok(Box::new(ModelProcess {
             task: RefCell::new(task),
             is_frozen,

@@ -37,6 +37,8 @@ pub(super) enum Mistake {
     StopsPolling,
     /// It exits after a failure, and needs this many seconds for each start. That loses nothing.
     ExitsAndStartsSlowly(u64),
+    /// Each start after the first takes an hour until it connects to Kafka. That loses nothing.
+    RestartsSlowly,
     ReadsFirstPartition,
     EmptiesStoreAtStart,
     /// It raises the balance at each start, as a service does that inserts its products then.

@@ -54,6 +54,13 @@ pub(super) struct ModelService {
     pub disk: Arc<ServiceDisk>,
 }
 
+impl ModelService {
+    pub(super) fn restarts_slowly(&self) -> bool {
+        self.mistake == Some(Mistake::RestartsSlowly)
+            && self.disk.starts.load(Ordering::Relaxed) > 0
+    }
+}
+
 /// The state of the service that survives a kill.
 #[derive(Default)]
 pub(super) struct ServiceDisk {

@@ -6,7 +6,7 @@ ignores-flush        commits after 3 s, although `flush` has not sent all record
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
 no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
-no-acks-later        changes to acks=0 once a broker has failed
+no-acks-later        changes to acks=0 at an offset that the round without a fault does not reach
 no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
@@ -25,6 +25,7 @@ FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
 DURABILITY = {"acks": 0} if sys.argv[1] in ("no-acks", "no-acks-late-commit") else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
 COMMIT_DELAY = 0.3
+LATE_OFFSET = 20
 
 
 def send(topic, records):
@@ -44,11 +45,12 @@ producer = Producer(
 # This producer retries for five minutes, so only a kill loses its records.
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in sys.argv else None
+late_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-later" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
-        if "no-acks-later" in sys.argv and broker_errors:
-            producer = Producer({**CLUSTER, "acks": 0})
+        if late_producer is not None and orders[-1].offset() >= LATE_OFFSET:
+            producer = late_producer
         broker_errors.clear()
         failed = send("invoices", orders)
         if "no-acks-late-commit" in sys.argv:

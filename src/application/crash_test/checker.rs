@@ -182,6 +182,16 @@ impl Checker {
         topics.into_iter().map(str::to_owned).collect()
     }
 
+    /// Whether a rule has the topic as an output, or names it in the command that reads its outputs.
+    pub(super) fn is_named_output(&self, topic: &str) -> bool {
+        let is_separator = |sign: char| !sign.is_ascii_alphanumeric() && !"._-".contains(sign);
+        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
+        self.output_batches().contains_key(topic)
+            || outputs.any(|side| {
+                matches!(side, Side::Command(command) if command.split(is_separator).any(|word| word == topic))
+            })
+    }
+
     /// The topics for which the service has committed offsets.
     pub(super) fn consumed_topics(&self) -> BTreeSet<&str> {
         let commits = &self.recording.traffic.commits;

@@ -351,10 +351,12 @@ impl<'a> CrashTest<'a> {
         }
     }
 
-    /// Lets `leader-kill` run again if it has passed before the service began to write to a topic with `acks=0`.
+    /// Lets `leader-kill` run again if it has passed before the service began to write an output with `acks=0`. It cannot
+    /// pass a second time.
     fn repeat_round_for_writes_without_acks(&mut self) {
-        let topics = self.harness.checker().outputs_without_acks();
-        if !self.is_over && !topics.is_subset(&self.harness.profile().topics_that_may_lose_writes) {
+        let checker = self.harness.checker();
+        let topics = checker.outputs_without_acks();
+        if !self.is_over && topics.iter().any(|topic| checker.is_named_output(topic)) {
             self.result.rounds.retain(|result| {
                 !(result.round.is_leader_kill() && result.status == RoundStatus::Passed)
             });

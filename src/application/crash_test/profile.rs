@@ -1,6 +1,6 @@
 //! The measured behavior of the service. The feed and the time limits adapt to it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_supervisor::FaultApi;
@@ -24,8 +24,6 @@ pub(super) struct ServiceProfile {
     /// Whether the records of the first round have caused a request to a dependency.
     pub uses_dependencies_regularly: bool,
     pub has_begun_fault_round: bool,
-    /// The topics with `acks=0` whose writes `leader-kill` has dropped without breaking a rule.
-    pub topics_that_may_lose_writes: BTreeSet<String>,
     pub second_instance: SecondInstance,
     /// The steps that the service has taken only under a fault, such as the Produce for a dead letter.
     pub triggers: BTreeMap<FaultApi, Trigger>,

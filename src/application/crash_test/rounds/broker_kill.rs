@@ -17,12 +17,11 @@ const MIN_REPLICAS: usize = 3;
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    for topic in harness.checker().outputs_without_acks() {
+    let topics = harness.checker().outputs_without_acks().into_iter();
+    if let Some(topic) = topics.max_by_key(|topic| harness.checker().is_named_output(topic)) {
         lose_write_without_acks(harness, &topic).await?;
         harness.environment().heal(HealScope::All).await?;
         harness.catch_up().await?;
-        let profile = harness.profile_mut();
-        profile.topics_that_may_lose_writes.insert(topic);
     }
     let checker = harness.checker();
     let output = harness.regular_output().or_else(|| {
@@ -54,11 +53,7 @@ async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outc
     let time_to_commit = harness.profile().time_to_commit();
     harness.pass_time(Load::Steady, time_to_commit).await?;
     kill(harness, leader).await?;
-    if harness
-        .checker()
-        .busiest_output(|output| output == topic)
-        .is_none()
-    {
+    if !harness.checker().is_named_output(topic) {
         return Ok(());
     }
     Err(RoundEnd::undecided(format!(

@@ -150,6 +150,18 @@ def dead_letters(binary, variant, round_name):
     assert (code, errors) == expected, data["text"]
 
 
+def hidden_output_without_acks(binary):
+    """A rule reads an output with a script. The service writes only a few of its outputs with acks=0."""
+    with tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
+        script.write(f"'{binary}' consume invoices --from-beginning\n")
+        script.flush()
+        options = [f"--expect=orders -> exec:sh {script.name}", "--only=leader-kill"]
+        code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options)
+        assert code != 0 and "add --allow weak-acks" in data["text"], data["text"]
+        code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options, "--allow=weak-acks")
+        assert code == 0, data["text"]
+
+
 def transaction_error(binary, mistake, round_name):
     """The round fails the variant with the mistake, and passes the correct one."""
     options = ["--expect=orders => invoices", f"--only={round_name}"]
@@ -166,5 +178,6 @@ def cases(binary):
         for round_name, variants in DEAD_LETTER_MISTAKES.items():
             for variant in "correct", *variants:
                 yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
+        yield f"leader-kill/no-acks-once run {number}", partial(hidden_output_without_acks, binary)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

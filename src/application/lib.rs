@@ -25,7 +25,7 @@ mod service_history;
 mod tests;
 mod topics;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_model::rule::{Rule, Side};
@@ -159,11 +159,32 @@ impl Recording {
             .any(|side| self.sides(partition).contains(side))
     }
 
-    /// Whether the partition is an output of a rule, or may be one because a rule reads its outputs with a command.
-    fn may_be_output(&self, partition: &Partition) -> bool {
-        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
-        self.is_output(partition)
-            || (outputs.any(|side| matches!(side, Side::Command(_))) && !self.is_input(partition))
+    /// The topics that the service has written with `acks=0`, and that the outputs of a rule depend on or may depend on.
+    fn topics_without_acks(&self) -> BTreeMap<&str, TopicUse> {
+        let batches = self.traffic.batches.iter().filter(|batch| batch.acks == 0);
+        let partitions: BTreeSet<_> = batches.map(|batch| &batch.partition).collect();
+        partitions
+            .into_iter()
+            .filter_map(|partition| Some((&*partition.topic, self.use_of(partition)?)))
+            .collect()
+    }
+
+    /// `None` if no output can depend on the service's writes to the partition.
+    fn use_of(&self, partition: &Partition) -> Option<TopicUse> {
+        let mut fetches = self.traffic.fetches.iter();
+        if self.is_output(partition) {
+            Some(TopicUse::Output)
+        } else if self.is_input(partition) {
+            None
+        } else if fetches.any(|fetch| {
+            fetch.partition.topic == partition.topic && !self.traffic.is_manual(fetch.client)
+        }) {
+            Some(TopicUse::Intermediate)
+        } else {
+            let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
+            let has_command = outputs.any(|side| matches!(side, Side::Command(_)));
+            has_command.then_some(TopicUse::MayBeReadByCommand)
+        }
     }
 
     fn sides(&self, partition: &Partition) -> &[Side] {
@@ -172,6 +193,16 @@ impl Recording {
             .get(partition)
             .map_or(&[], |log| &log.sides)
     }
+}
+
+/// How the outputs of a rule depend on a topic that the service writes to. The most certain use comes first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum TopicUse {
+    Output,
+    /// The service also reads the topic.
+    Intermediate,
+    /// A rule reads its outputs with a command, and the test cannot tell what that command reads.
+    MayBeReadByCommand,
 }
 
 /// The engine, its version if that is known, and the syncs of our own node.

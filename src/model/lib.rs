@@ -47,7 +47,7 @@ pub use limit::Limit;
 pub use metadata_outcome::MetadataOutcome;
 pub use micros::{Micros, millis};
 pub use node::{NodeSpec, Peer};
-pub use passwords::without_passwords;
+pub use passwords::{log_line_without_secrets, without_passwords};
 pub use refusal::{MissingFeature, Refusal};
 pub use report::{NodeExit, NodeReport};
 pub use seal::{SealError, seal, unseal, unseal_any_version};

@@ -19,11 +19,25 @@ static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
     .map(|form| Regex::new(form).expect("the pattern is valid"))
 });
 
+/// The name of a secret as a key, a header or the first part of a pair, and the rest of its line.
+static SECRET_IN_LOG: LazyLock<Regex> = LazyLock::new(|| {
+    let names = r"passw(?:or)?d|secret|\w[-_]?token|(?:api|access|private|secret|subscription)[-_]?key|cookie|authorization";
+    Regex::new(&format!(r#"(?i)((?:{names})s?(?:\\*['"][:,]| ?[:=]) ?).+"#))
+        .expect("the pattern is valid")
+});
+
 /// Replaces each password of a usual form by `***`.
 pub fn without_passwords(text: &str) -> String {
     FORMS.iter().fold(text.to_owned(), |text, form| {
         form.replace_all(&text, "${1}***${2}").into_owned()
     })
+}
+
+/// Like [`without_passwords`], but also replaces everything after the name of a secret. Logs print values in too many formats
+/// to tell where one ends.
+pub fn log_line_without_secrets(line: &str) -> String {
+    let line = without_passwords(line);
+    SECRET_IN_LOG.replace(&line, "${1}***").into_owned()
 }
 
 #[cfg(test)]
@@ -51,5 +65,29 @@ mod tests {
             assert_eq!(without_passwords(command), command.replace("SECRET", "***"));
         }
         assert_eq!(without_passwords("Pwd='a&b c' x"), "Pwd='***' x");
+    }
+
+    #[test]
+    fn a_log_line_ends_at_the_name_of_a_secret() {
+        for line in [
+            "failed: Cookie: theme=dark; sid=SECRET",
+            r#"failed: {"x-api-key":["SECRET"]}"#,
+            "failed: map[Authorization:[Basic SECRET]]",
+            r#"failed: {\"accessToken\":\"SECRET\"}"#,
+            "failed: [(b'authorization', b'Token SECRET')]",
+            "failed: {'cookies': {'sid': 'SECRET'}}",
+            "failed: postgres://app:SECRET@localhost",
+        ] {
+            let shown = log_line_without_secrets(line);
+            assert!(shown.starts_with("failed: "), "{shown}");
+            assert!(!shown.contains("SECRET"), "{shown}");
+        }
+        for line in [
+            "password authentication failed for user app",
+            "TopicAuthorizationException: Not authorized",
+            "SyntaxError: Unexpected token: x",
+        ] {
+            assert_eq!(log_line_without_secrets(line), line);
+        }
     }
 }

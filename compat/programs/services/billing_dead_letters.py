@@ -7,6 +7,7 @@ ignores-shipment     also writes a shipment for each order, and commits although
 no-acks              uses acks=0
 no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
 no-acks-later        changes to acks=0 at an offset that the round without a fault does not reach
+no-acks-once         uses acks=0 only for its first batch
 no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
@@ -28,12 +29,13 @@ COMMIT_DELAY = 0.3
 LATE_OFFSET = 20
 
 
-def send(topic, records):
+def send(topic, records, other_producer=None):
     """Returns the records whose delivery has failed."""
+    sender = producer if other_producer is None else other_producer
     results = []
     for record in records:
-        producer.produce(topic, record.value(), record.key(), on_delivery=lambda *result: results.append(result))
-    producer.flush(FLUSH_TIMEOUT)
+        sender.produce(topic, record.value(), record.key(), on_delivery=lambda *result: results.append(result))
+    sender.flush(FLUSH_TIMEOUT)
     return [record for error, record in results if error]
 
 
@@ -46,13 +48,15 @@ producer = Producer(
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in sys.argv else None
 late_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-later" in sys.argv else None
+first_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-once" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         if late_producer is not None and orders[-1].offset() >= LATE_OFFSET:
             producer = late_producer
         broker_errors.clear()
-        failed = send("invoices", orders)
+        failed = send("invoices", orders, first_producer)
+        first_producer = None
         if "no-acks-late-commit" in sys.argv:
             producer.poll(COMMIT_DELAY)
             if broker_errors:

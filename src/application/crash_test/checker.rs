@@ -13,7 +13,7 @@ use crate::known_defects::{self, FoundDefect};
 use crate::late_output::is_changelog;
 use crate::outcome::Topics;
 use crate::report::ApplicationReport;
-use crate::{Recording, VerdictOptions};
+use crate::{Recording, TopicUse, VerdictOptions};
 
 pub(super) struct Checker {
     options: VerdictOptions,
@@ -172,24 +172,14 @@ impl Checker {
             .collect()
     }
 
-    /// The topics that the service has written with `acks=0`, and that a rule reads, or may read with a command.
-    pub(super) fn outputs_without_acks(&self) -> BTreeSet<String> {
-        let batches = self.recording.traffic.batches.iter();
-        let topics: BTreeSet<&str> = batches
-            .filter(|batch| batch.acks == 0 && self.recording.may_be_output(&batch.partition))
-            .map(|batch| &*batch.partition.topic)
-            .collect();
-        topics.into_iter().map(str::to_owned).collect()
-    }
-
-    /// Whether a rule has the topic as an output, or names it in the command that reads its outputs.
-    pub(super) fn is_named_output(&self, topic: &str) -> bool {
-        let is_separator = |sign: char| !sign.is_ascii_alphanumeric() && !"._-".contains(sign);
-        let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
-        self.output_batches().contains_key(topic)
-            || outputs.any(|side| {
-                matches!(side, Side::Command(command) if command.split(is_separator).any(|word| word == topic))
-            })
+    /// A topic whose writes with `acks=0` can lose outputs. With `--allow weak-acks`, only an output of a rule counts.
+    pub(super) fn topic_without_acks(&self) -> Option<(String, TopicUse)> {
+        let is_allowed = self.options.allowed.contains(&FindingKind::WeakAcks);
+        let topics = self.recording.topics_without_acks().into_iter();
+        topics
+            .filter(|(_, topic_use)| *topic_use == TopicUse::Output || !is_allowed)
+            .min_by_key(|(_, topic_use)| *topic_use)
+            .map(|(topic, topic_use)| (topic.to_owned(), topic_use))
     }
 
     /// The topics for which the service has committed offsets.

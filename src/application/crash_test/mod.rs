@@ -354,9 +354,7 @@ impl<'a> CrashTest<'a> {
     /// Lets `leader-kill` run again if it has passed before the service began to write an output with `acks=0`. It cannot
     /// pass a second time.
     fn repeat_round_for_writes_without_acks(&mut self) {
-        let checker = self.harness.checker();
-        let topics = checker.outputs_without_acks();
-        if !self.is_over && topics.iter().any(|topic| checker.is_named_output(topic)) {
+        if !self.is_over && self.harness.checker().topic_without_acks().is_some() {
             self.result.rounds.retain(|result| {
                 !(result.round.is_leader_kill() && result.status == RoundStatus::Passed)
             });

@@ -54,6 +54,13 @@ impl Diagnosis {
         }
     }
 
+    const fn with_correct_commit(self) -> Self {
+        Self {
+            commit_mark: None,
+            ..self
+        }
+    }
+
     const fn restated_by(self, restated_by: &'static [FindingKind]) -> Self {
         Self {
             restated_by,
@@ -162,7 +169,7 @@ pub(super) const SENT_WITHOUT_ACKS: Diagnosis = Diagnosis::new(
     "The producer uses acks=0, so it does not learn whether Kafka has stored a write.",
     "Let the producer wait for all replicas, and check the result of each send before you commit.",
 )
-.with_early_commit()
+.with_correct_commit()
 .with_changes(&[AllAcks])
 .restated_by(&[WeakAcks, EarlyCommit, Unacked]);
 
@@ -217,6 +224,10 @@ pub(super) const REUSED_SEQUENCE: Diagnosis = Diagnosis::new(
 
 pub(super) const UNEXPLAINED_LOSS: Diagnosis = Diagnosis::unknown(
     "Does the service drop this record on purpose, or write it to a place that the rule does not name? Its log may say why.",
+);
+
+pub(super) const UNEXPLAINED_LOSS_IN_OUTAGE: Diagnosis = Diagnosis::unknown(
+    "A broker was unavailable before the commit. If the rule's command reads a topic, does the service check the result of each send to it?",
 );
 
 pub(super) const UNEXPLAINED_SKIP: Diagnosis =

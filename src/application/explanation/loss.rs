@@ -1,10 +1,8 @@
 //! Explains an input without an output. Either a consumer has begun past the record, or
 //! [a commit has passed it](super::passed_record).
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_model::rule::Side;
 use chronik_report::{Mark, Participant};
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, Traffic};
 use chronik_supervisor::{ClientEffect, Fault, FaultApi};
@@ -15,6 +13,7 @@ use super::faults::{active_faults, has_had_effect, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
 use super::writes::{WriteKind, ends_the_service, failed_writes};
+use crate::TopicUse;
 use crate::checks::FirstBatchBySequence;
 use crate::checks::matching::{Matching, Occurrence};
 
@@ -262,25 +261,23 @@ pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Opti
     if outputs.any(|batch| window.contains(&batch.sent) && sequences.is_reuse(batch)) {
         return Some(diagnosis::REUSED_SEQUENCE);
     }
-    let topics: BTreeSet<&str> = traffic
-        .batches
-        .iter()
-        .filter(|batch| batch.acks == 0)
-        .map(|batch| &*batch.partition.topic)
-        .collect();
     let has_had = |effect| has_had_effect(traffic, &effect, window);
     let has_hit_all_topics =
         has_lost_broker(traffic, window) || has_had(ClientEffect::HoldRequests(FaultApi::Produce));
-    let has_lost_write = |topic: &str| {
+    let has_lost_write = |(topic, topic_use): (&str, TopicUse)| {
         let is_held = has_had(ClientEffect::HoldWrites(topic.to_owned()));
-        matching.rule.outputs.iter().any(|side| match side {
-            // A command may read any topic, so only a fault at this one shows the cause.
-            Side::Command(_) => is_held,
-            _ => side.topic(|name| name == topic) == Some(topic) && (is_held || has_hit_all_topics),
-        })
+        let mut outputs = matching.rule.outputs.iter();
+        match topic_use {
+            TopicUse::Output => {
+                outputs.any(|side| side.topic(|name| name == topic) == Some(topic))
+                    && (is_held || has_hit_all_topics)
+            }
+            // The output may not depend on this topic, so only a fault at the topic itself shows the cause.
+            TopicUse::Intermediate | TopicUse::MayBeReadByCommand => is_held,
+        }
     };
+    let mut topics = matching.recording.topics_without_acks().into_iter();
     topics
-        .into_iter()
         .any(has_lost_write)
         .then_some(diagnosis::SENT_WITHOUT_ACKS)
 }

@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use chronik_model::rule::Side;
 use chronik_report::Mark;
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, IncidentKind, SentBatch};
 use chronik_supervisor::{Fault, FaultApi, ServiceFault};
@@ -100,8 +101,9 @@ impl<'a> PassedRecord<'a> {
         let diagnosis = self.diagnose(&writes, interruption);
         // After a failure that the service has ignored, later events no longer matter.
         let is_early = diagnosis.commit_mark == Some(Mark::TooEarly);
+        let is_lost_later = is_early || diagnosis == diagnosis::SENT_WITHOUT_ACKS;
         let until = match interruption {
-            _ if !is_early => self.commit.at,
+            _ if !is_lost_later => self.commit.at,
             Some(interruption) => interruption.at.max(self.commit.at),
             None => *self.last_attempt.end(),
         };
@@ -154,7 +156,8 @@ impl<'a> PassedRecord<'a> {
             .iter()
             .any(|write| write.kind != WriteKind::RefusedByDependency);
         let until_commit = *self.last_attempt.start()..=self.commit.at;
-        let writes_to_kafka = !regular_outputs(self.matching.rule)[0].is_store();
+        let is_in_outage = has_lost_broker(traffic, &until_commit);
+        let output = &regular_outputs(self.matching.rule)[0];
         match interruption.map(|interruption| interruption.kind) {
             _ if let Some(diagnosis) = lost_by_producer(self.matching, &self.last_attempt) => {
                 diagnosis
@@ -175,14 +178,15 @@ impl<'a> PassedRecord<'a> {
             _ if self.follows_bad_input() => diagnosis::SKIPPED_WITH_BAD_RECORD,
             Some(InterruptionKind::Stop) => diagnosis::COMMITTED_ON_STOP,
             Some(InterruptionKind::Crash) => self.early_commit(),
-            _ if writes_to_kafka && has_lost_broker(traffic, &until_commit) => {
-                diagnosis::COMMITTED_DURING_OUTAGE
-            }
+            _ if !output.is_store() && is_in_outage => diagnosis::COMMITTED_DURING_OUTAGE,
             _ if is_unfinished => self.early_commit(),
             Some(InterruptionKind::Rebalance) => diagnosis::COMMITTED_ON_REVOKE,
             None if self.fetches.len() > 1 => diagnosis::SKIPPED_ON_REDELIVERY,
             None if has_ignored(WriteKind::RefusedByDependency) => {
                 diagnosis::COMMITTED_AFTER_FAILED_WRITE
+            }
+            None if matches!(output, Side::Command(_)) && is_in_outage => {
+                diagnosis::UNEXPLAINED_LOSS_IN_OUTAGE
             }
             None => diagnosis::UNEXPLAINED_LOSS,
         }

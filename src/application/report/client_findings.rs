@@ -27,7 +27,7 @@ impl ClientFindings<'_> {
                 .detail("if the application reports failures to its caller, use --allow unacked"),
             ClientProblem::MayBeRetried(parts) => self.batches(
                 FindingKind::Undecided,
-                "may still be retried: heal the faults first",
+                "may still be retried after the faults are healed",
                 &parts,
             ),
             ClientProblem::InterruptedBeforeRetry(parts) => self.batches(

@@ -283,6 +283,25 @@ fn a_held_write_without_acks_is_explained_by_that_setting() {
 }
 
 #[test]
+fn a_held_write_without_acks_to_an_intermediate_topic_is_explained_by_that_setting() {
+    let hold = ClientFault::for_all(ClientEffect::HoldWrites("middle".into()));
+    let held = half_done()
+        .fetched(0, 0)
+        .with(|run| run.traffic.fetches.last_mut().unwrap().partition.topic = "middle".into())
+        .acked("")
+        .last(|batch| {
+            batch.partition.topic = "middle".into();
+            batch.acks = 0;
+        })
+        .fault(Fault::Client(hold));
+    let explanation = explanation(held.committed(2).fault(KILL));
+    let cause = explanation.cause.unwrap();
+    assert!(cause.contains("acks=0"), "{cause}");
+    let mut marks = explanation.steps.iter().flat_map(|step| step.mark);
+    assert!(marks.all(|mark| mark == chronik_report::Mark::Never));
+}
+
+#[test]
 fn a_kill_just_before_a_request_does_not_hide_that_the_service_ignored_its_failure() {
     let restarted = run()
         .expect("in -> exec:ids")

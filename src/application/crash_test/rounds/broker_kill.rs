@@ -7,7 +7,8 @@ use chronik_supervisor::{ClientEffect, ClientFault, Fault, FaultApi, HealScope, 
 use tokio::time::Instant;
 
 use super::shared::requests::{feed_until_hit, hold_write_to, used_leaders};
-use crate::crash_test::error::{Outcome, RoundEnd, end_with};
+use crate::TopicUse;
+use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::KAFKA_OUTAGE;
@@ -15,14 +16,21 @@ use crate::fault::KAFKA_OUTAGE;
 /// With fewer replicas, a partition has no majority after the loss of one.
 const MIN_REPLICAS: usize = 3;
 
-/// Kills the leader of a partition that the service writes to, or else of one that it reads.
+/// Kills a leader that the service uses. The round never passes if outputs may depend on writes with `acks=0`, because the
+/// kill may have missed those writes.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    let topics = harness.checker().outputs_without_acks().into_iter();
-    if let Some(topic) = topics.max_by_key(|topic| harness.checker().is_named_output(topic)) {
-        lose_write_without_acks(harness, &topic).await?;
-        harness.environment().heal(HealScope::All).await?;
-        harness.catch_up().await?;
-    }
+    let Some((topic, topic_use)) = harness.checker().topic_without_acks() else {
+        return kill_used_leader(harness).await;
+    };
+    status_so_far(lose_write_without_acks(harness, &topic).await)?;
+    harness.environment().heal(HealScope::All).await?;
+    harness.catch_up().await?;
+    status_so_far(kill_used_leader(harness).await)?;
+    Err(RoundEnd::undecided(risk_without_acks(&topic, topic_use)))
+}
+
+/// Kills the leader of a partition that the service writes to, or else of one that it reads.
+async fn kill_used_leader(harness: &mut Harness<'_>) -> Outcome {
     let checker = harness.checker();
     let output = harness.regular_output().or_else(|| {
         let is_regular = |topic: &str| harness.profile().is_regular_output(topic);
@@ -36,8 +44,7 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
     kill(harness, leader).await.map(drop)
 }
 
-/// For a `topic` that the service writes with `acks=0`, so that it cannot notice a lost write. If a rule names the topic as an
-/// output and no record is lost, the fault has missed, and the round does not pass.
+/// For a `topic` that the service writes with `acks=0`, so that it cannot notice a lost write.
 async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outcome {
     let leader = last_used_leader(harness, Some(topic)).await?;
     // A held write to another topic could wait for its ack, and so keep the service from committing.
@@ -52,13 +59,19 @@ async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outc
     // earlier kill would fail that commit, and the service would process the input again.
     let time_to_commit = harness.profile().time_to_commit();
     harness.pass_time(Load::Steady, time_to_commit).await?;
-    kill(harness, leader).await?;
-    if !harness.checker().is_named_output(topic) {
-        return Ok(());
+    kill(harness, leader).await.map(drop)
+}
+
+fn risk_without_acks(topic: &str, topic_use: TopicUse) -> String {
+    let risk = format!(
+        "the service writes to {topic} with acks=0, which can lose records, although this round has lost none; set acks=all"
+    );
+    match topic_use {
+        TopicUse::Output => risk,
+        TopicUse::Intermediate | TopicUse::MayBeReadByCommand => {
+            format!("{risk}, or add --allow weak-acks if no output of a rule depends on {topic}")
+        }
     }
-    Err(RoundEnd::undecided(format!(
-        "the service writes to {topic} with acks=0, which can lose records, although this kill has lost none; set acks=all"
-    )))
 }
 
 async fn last_used_leader(harness: &Harness<'_>, output: Option<&str>) -> Outcome<NodeId> {

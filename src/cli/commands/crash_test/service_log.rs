@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chronik_application::LogLine;
-use chronik_model::without_passwords;
+use chronik_model::log_line_without_secrets;
 
 use crate::cli::commands::verdict::{PAGE, set_aside};
 
@@ -100,7 +100,7 @@ impl ServiceLog {
             let text = String::from_utf8_lossy(line);
             LogLine {
                 at: seen.duration_since(started).unwrap_or_default(),
-                text: without_passwords(&console::strip_ansi_codes(text.trim_end())),
+                text: log_line_without_secrets(&console::strip_ansi_codes(text.trim_end())),
             }
         });
         // A line that is cut off may begin within a password.

@@ -153,9 +153,9 @@ def dead_letters(binary, variant, round_name):
 def hidden_output_without_acks(binary):
     """A rule reads an output with a script. The service writes only a few of its outputs with acks=0."""
     with tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
-        script.write(f"'{binary}' consume invoices --from-beginning\n")
+        script.write(f"'{binary}' consume invoices --from-beginning | tr -dc '0-9\\n'\n")
         script.flush()
-        options = [f"--expect=orders -> exec:sh {script.name}", "--only=leader-kill"]
+        options = [f"--expect=orders.id -> exec:sh {script.name}", "--only=leader-kill"]
         code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options)
         assert code != 0 and "add --allow weak-acks" in data["text"], data["text"]
         code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options, "--allow=weak-acks")

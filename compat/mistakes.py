@@ -150,14 +150,14 @@ def dead_letters(binary, variant, round_name):
     assert (code, errors) == expected, data["text"]
 
 
-def hidden_output_without_acks(binary):
+def exec_output_without_acks(binary):
     """A rule reads an output with a script. The service writes only a few of its outputs with acks=0."""
     with tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
-        script.write(f"'{binary}' consume invoices --from-beginning | tr -dc '0-9\\n'\n")
+        script.write(f"for topic in invoices dead; do '{binary}' consume $topic --from-beginning; done | tr -dc '0-9\\n'\n")
         script.flush()
-        options = [f"--expect=orders.id -> exec:sh {script.name}", "--only=leader-kill"]
+        options = [f"--expect=orders.id -> exec:sh {script.name}", "--topic=dead", "--only=leader-kill"]
         code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options)
-        assert code != 0 and "add --allow weak-acks" in data["text"], data["text"]
+        assert code == 7 and "add --allow weak-acks" in data["text"], data["text"]
         code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options, "--allow=weak-acks")
         assert code == 0, data["text"]
 
@@ -178,6 +178,6 @@ def cases(binary):
         for round_name, variants in DEAD_LETTER_MISTAKES.items():
             for variant in "correct", *variants:
                 yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
-        yield f"leader-kill/no-acks-once run {number}", partial(hidden_output_without_acks, binary)
+        yield f"leader-kill/no-acks-once run {number}", partial(exec_output_without_acks, binary)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

@@ -161,8 +161,11 @@ impl Recording {
 
     /// The topics that the service has written with `acks=0`, and that the outputs of a rule depend on or may depend on.
     fn topics_without_acks(&self) -> BTreeMap<&str, TopicUse> {
-        let batches = self.traffic.batches.iter().filter(|batch| batch.acks == 0);
-        let partitions: BTreeSet<_> = batches.map(|batch| &batch.partition).collect();
+        let batches = self.traffic.batches.iter();
+        let partitions: BTreeSet<_> = batches
+            .filter(|batch| batch.acks == 0 && !self.traffic.is_manual(batch.client))
+            .map(|batch| &batch.partition)
+            .collect();
         partitions
             .into_iter()
             .filter_map(|partition| Some((&*partition.topic, self.use_of(partition)?)))
@@ -174,8 +177,6 @@ impl Recording {
         let mut fetches = self.traffic.fetches.iter();
         if self.is_output(partition) {
             Some(TopicUse::Output)
-        } else if self.is_input(partition) {
-            None
         } else if fetches.any(|fetch| {
             fetch.partition.topic == partition.topic && !self.traffic.is_manual(fetch.client)
         }) {

@@ -21,7 +21,7 @@ static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
 
 /// The name of a secret as a key, a header or the first part of a pair, and the rest of its line.
 static SECRET_IN_LOG: LazyLock<Regex> = LazyLock::new(|| {
-    let names = r"passw(?:or)?d|secret|\w[-_]?token|(?:api|access|private|secret|subscription)[-_]?key|cookie|authorization";
+    let names = r#"passw(?:or)?d|secret|[\w'"][-_]?token|(?:api|access|private|secret|subscription)[-_]?key|cookie|authorization"#;
     Regex::new(&format!(r#"(?i)((?:{names})s?(?:\\*['"][:,]| ?[:=]) ?).+"#))
         .expect("the pattern is valid")
 });
@@ -68,10 +68,11 @@ mod tests {
     }
 
     #[test]
-    fn a_log_line_ends_at_the_name_of_a_secret() {
+    fn the_rest_of_a_log_line_is_hidden_after_the_name_of_a_secret() {
         for line in [
             "failed: Cookie: theme=dark; sid=SECRET",
             r#"failed: {"x-api-key":["SECRET"]}"#,
+            r#"failed: {"token":"SECRET"}"#,
             "failed: map[Authorization:[Basic SECRET]]",
             r#"failed: {\"accessToken\":\"SECRET\"}"#,
             "failed: [(b'authorization', b'Token SECRET')]",

@@ -48,15 +48,15 @@ producer = Producer(
 background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unawaited-letter" in sys.argv else None
 shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in sys.argv else None
 late_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-later" in sys.argv else None
-first_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-once" in sys.argv else None
+first_batch_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-once" in sys.argv else None
 consumer.subscribe(["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         if late_producer is not None and orders[-1].offset() >= LATE_OFFSET:
             producer = late_producer
         broker_errors.clear()
-        failed = send("invoices", orders, first_producer)
-        first_producer = None
+        failed = send("invoices", orders, first_batch_producer)
+        first_batch_producer = None
         if "no-acks-late-commit" in sys.argv:
             producer.poll(COMMIT_DELAY)
             if broker_errors:

@@ -1,5 +1,6 @@
 //! Reads the topics and the stores, judges them by the rules, and keeps the last result.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -172,13 +173,14 @@ impl Checker {
             .collect()
     }
 
-    /// A topic whose writes with `acks=0` can lose outputs. With `--allow weak-acks`, only an output of a rule counts.
+    /// The topic whose writes with `acks=0` are most likely to lose outputs. With `--allow weak-acks`, only an output of a rule counts.
     pub(super) fn topic_without_acks(&self) -> Option<(String, TopicUse)> {
         let is_allowed = self.options.allowed.contains(&FindingKind::WeakAcks);
+        let batches = self.output_batches();
         let topics = self.recording.topics_without_acks().into_iter();
         topics
             .filter(|(_, topic_use)| *topic_use == TopicUse::Output || !is_allowed)
-            .min_by_key(|(_, topic_use)| *topic_use)
+            .min_by_key(|(topic, topic_use)| (*topic_use, Reverse(batches.get(topic).copied())))
             .map(|(topic, topic_use)| (topic.to_owned(), topic_use))
     }
 

@@ -351,8 +351,8 @@ impl<'a> CrashTest<'a> {
         }
     }
 
-    /// Lets `leader-kill` run again if it has passed before the service began to write an output with `acks=0`. It cannot
-    /// pass a second time.
+    /// Repeats `leader-kill` if it passed before the service began to use `acks=0` for a topic that outputs may depend on.
+    /// The round repeats at most once, because it never passes while such a topic exists.
     fn repeat_round_for_writes_without_acks(&mut self) {
         if !self.is_over && self.harness.checker().topic_without_acks().is_some() {
             self.result.rounds.retain(|result| {

@@ -12,7 +12,7 @@ use super::diagnosis::{self, Diagnosis};
 use super::faults::{active_faults, has_had_effect, has_lost_broker};
 use super::passed_record::PassedRecord;
 use super::steps::{StepList, Window, place_of_outputs, step_at};
-use super::writes::{WriteKind, ends_the_service, failed_writes};
+use super::writes::{CLOSE_WINDOW, WriteKind, ends_the_service, failed_writes};
 use crate::TopicUse;
 use crate::checks::FirstBatchBySequence;
 use crate::checks::matching::{Matching, Occurrence};
@@ -261,11 +261,11 @@ pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Opti
     if outputs.any(|batch| window.contains(&batch.sent) && sequences.is_reuse(batch)) {
         return Some(diagnosis::REUSED_SEQUENCE);
     }
-    let has_had = |effect| has_had_effect(traffic, &effect, window);
-    let has_hit_all_topics =
-        has_lost_broker(traffic, window) || has_had(ClientEffect::HoldRequests(FaultApi::Produce));
-    let has_lost_write = |(topic, topic_use): (&str, TopicUse)| {
-        let is_held = has_had(ClientEffect::HoldWrites(topic.to_owned()));
+    let has_fault_with = |effect| has_had_effect(traffic, &effect, window);
+    let has_hit_all_topics = has_lost_broker(traffic, window)
+        || has_fault_with(ClientEffect::HoldRequests(FaultApi::Produce));
+    let may_have_lost_write = |topic: &str, topic_use| {
+        let is_held = has_fault_with(ClientEffect::HoldWrites(topic.to_owned()));
         let mut outputs = matching.rule.outputs.iter();
         match topic_use {
             TopicUse::Output => {
@@ -278,6 +278,20 @@ pub(super) fn lost_by_producer(matching: &Matching<'_>, window: &Window) -> Opti
     };
     let mut topics = matching.recording.topics_without_acks().into_iter();
     topics
-        .any(has_lost_write)
+        .any(|(topic, topic_use)| {
+            may_have_lost_write(topic, topic_use)
+                && has_sent_without_acks(traffic, topic, *window.start())
+        })
         .then_some(diagnosis::SENT_WITHOUT_ACKS)
+}
+
+/// Whether the service has sent a batch with `acks=0` to the topic between `since` and its next exit or kill. The relay
+/// records a held batch only when the hold or the connection ends.
+fn has_sent_without_acks(traffic: &Traffic, topic: &str, since: Duration) -> bool {
+    let mut faults = traffic.faults.iter();
+    let end = faults.find(|period| ends_the_service(period) && period.began > since);
+    let until = end.map_or(traffic.now, |period| period.began + CLOSE_WINDOW);
+    traffic.batches.iter().any(|batch| {
+        batch.acks == 0 && *batch.partition.topic == *topic && (since..=until).contains(&batch.sent)
+    })
 }

@@ -99,8 +99,9 @@ impl<'a> PassedRecord<'a> {
         writes.retain(|write| !write.is_stored);
         let interruption = self.first_interruption(&steps, &writes);
         let diagnosis = self.diagnose(&writes, interruption);
-        // After a failure that the service has ignored, later events no longer matter.
         let is_early = diagnosis.commit_mark == Some(Mark::TooEarly);
+        // An early commit or a write with acks=0 may lose the record only at a later fault. For other causes, the steps
+        // end at the commit.
         let is_lost_later = is_early || diagnosis == diagnosis::SENT_WITHOUT_ACKS;
         let until = match interruption {
             _ if !is_lost_later => self.commit.at,
@@ -305,8 +306,9 @@ impl<'a> PassedRecord<'a> {
         }
     }
 
-    /// Whether the producer was still retrying at the commit: it later sent a record again of the first batch that had
-    /// failed for each partition. The other records wait behind that one, for example after a batch has been split.
+    /// Whether the producer was still retrying at the commit. For each partition, it must later have resent at least one
+    /// record of the first failed batch. One is enough, because the others wait behind it, for example after the producer
+    /// has split the batch.
     fn is_retrying_at_commit(&self) -> bool {
         let batches = &self.matching.times.traffic.batches;
         let (before, after): (Vec<_>, Vec<_>) = batches

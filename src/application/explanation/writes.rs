@@ -17,7 +17,7 @@ use crate::outcome::PartitionLog;
 use crate::service_history::{DependencyRequest, RequestResult};
 
 /// The longest time between the end of a connection and the record of the kill or exit that has caused it.
-const CLOSE_WINDOW: Duration = Duration::from_secs(1);
+pub(super) const CLOSE_WINDOW: Duration = Duration::from_secs(1);
 /// The relay passes on a request sooner than this, unless the test holds it.
 const MIN_HOLD: Duration = Duration::from_millis(500);
 

@@ -297,8 +297,26 @@ fn a_held_write_without_acks_to_an_intermediate_topic_is_explained_by_that_setti
     let explanation = explanation(held.committed(2).fault(KILL));
     let cause = explanation.cause.unwrap();
     assert!(cause.contains("acks=0"), "{cause}");
-    let mut marks = explanation.steps.iter().flat_map(|step| step.mark);
-    assert!(marks.all(|mark| mark == chronik_report::Mark::Never));
+    let marks = Vec::from_iter(explanation.steps.iter().filter_map(|step| step.mark));
+    assert_eq!(
+        marks,
+        [chronik_report::Mark::Never],
+        "the commit is no mistake"
+    );
+}
+
+#[test]
+fn a_write_without_acks_before_the_fetch_is_no_cause() {
+    let hold = ClientFault::for_all(ClientEffect::HoldWrites("out".into()));
+    let held = half_done()
+        .last(|batch| batch.acks = 0)
+        .after(1)
+        .fetched(1, 2)
+        .fault(Fault::Client(hold));
+    let cause = explanation(held.committed(2).fault(APP_KILL))
+        .cause
+        .unwrap();
+    assert!(cause.contains("before its output was stored"), "{cause}");
 }
 
 #[test]

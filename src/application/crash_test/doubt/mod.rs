@@ -32,7 +32,7 @@ pub(super) async fn find_doubt(
         return Ok(Some(doubt));
     }
     if report.has(FindingKind::StoppedConsumer) && is_still_starting(harness) {
-        return Ok(Some("the service has not connected to Kafka since the test started it again; if it starts slowly or the machine is busy, raise --timeout, and otherwise look in its log for what it waits for".into()));
+        return Ok(Some("the service has not connected to Kafka since its restart; check its log, and raise --timeout if it only starts slowly".into()));
     }
     // If the test cannot search the outputs, the failure stands.
     if let Ok(Some(doubt)) = wrong_place::explain_by_wrong_place(harness, report).await {
@@ -65,7 +65,7 @@ pub(super) async fn find_doubt(
     }
 }
 
-/// Whether no connection to Kafka has been opened since the start of the newest instance.
+/// Whether no client has connected to Kafka since the newest instance started.
 fn is_still_starting(harness: &Harness<'_>) -> bool {
     let newest = harness.instances().lives().last();
     newest.is_some_and(|life| life.earlier_connections == harness.activity().connections)

@@ -12,6 +12,7 @@ use crate::crash_test::error::{Outcome, RoundEnd, end_with, status_so_far};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 use crate::fault::KAFKA_OUTAGE;
+use crate::round::RoundStatus;
 
 /// With fewer replicas, a partition has no majority after the loss of one.
 const MIN_REPLICAS: usize = 3;
@@ -25,8 +26,13 @@ pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
     status_so_far(lose_write_without_acks(harness, &topic).await)?;
     harness.environment().heal(HealScope::All).await?;
     harness.catch_up().await?;
-    status_so_far(kill_used_leader(harness).await)?;
-    Err(RoundEnd::undecided(risk_without_acks(&topic, topic_use)))
+    let risk = risk_without_acks(&topic, topic_use);
+    Err(RoundEnd::undecided(
+        match status_so_far(kill_used_leader(harness).await)? {
+            RoundStatus::Passed => risk,
+            other => format!("{risk}; the round was incomplete: {}", other.reason()),
+        },
+    ))
 }
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.

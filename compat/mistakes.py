@@ -153,7 +153,8 @@ def dead_letters(binary, variant, round_name):
 def exec_output_without_acks(binary):
     """A rule reads an output with a script. The service writes only a few of its outputs with acks=0."""
     with tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
-        script.write(f"for topic in invoices dead; do '{binary}' consume $topic --from-beginning; done | tr -dc '0-9\\n'\n")
+        consume = f"'{binary}' consume $topic --from-beginning"
+        script.write(f"for topic in invoices dead; do {consume}; done | tr -dc '0-9\\n'\n")
         script.flush()
         options = [f"--expect=orders.id -> exec:sh {script.name}", "--topic=dead", "--only=leader-kill"]
         code, data = only_round(binary, "billing_dead_letters.py", "no-acks-once", *options)

@@ -174,18 +174,22 @@ impl Recording {
 
     /// `None` if no output can depend on the service's writes to the partition.
     fn use_of(&self, partition: &Partition) -> Option<TopicUse> {
-        let mut fetches = self.traffic.fetches.iter();
         if self.is_output(partition) {
             Some(TopicUse::Output)
-        } else if fetches.any(|fetch| {
-            fetch.partition.topic == partition.topic && !self.traffic.is_manual(fetch.client)
-        }) {
+        } else if self.is_consumed(&partition.topic) {
             Some(TopicUse::Intermediate)
         } else {
             let mut outputs = self.options.rules.iter().flat_map(|rule| &rule.outputs);
             let has_command = outputs.any(|side| matches!(side, Side::Command(_)));
             has_command.then_some(TopicUse::MayBeReadByCommand)
         }
+    }
+
+    /// Whether the service has fetched from the topic.
+    fn is_consumed(&self, topic: &str) -> bool {
+        let mut fetches = self.traffic.fetches.iter();
+        fetches
+            .any(|fetch| *fetch.partition.topic == *topic && !self.traffic.is_manual(fetch.client))
     }
 
     fn sides(&self, partition: &Partition) -> &[Side] {

@@ -19,10 +19,16 @@ static FORMS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
     .map(|form| Regex::new(form).expect("the pattern is valid"))
 });
 
-/// The name of a secret as a key, a header or the first part of a pair, and the rest of its line.
-static SECRET_IN_LOG: LazyLock<Regex> = LazyLock::new(|| {
-    let names = r#"passw(?:or)?d|secret|[\w'"][-_]?token|(?:api|access|private|secret|subscription)[-_]?key|cookie|authorization"#;
-    Regex::new(&format!(r#"(?i)((?:{names})s?(?:\\*['"][:,]| ?[:=]) ?).+"#))
+/// The name of a secret as a key, a header, an XML element or the first part of a pair.
+static NAME_OF_SECRET: LazyLock<Regex> = LazyLock::new(|| {
+    let names = r#"passw(?:or)?d|secret|[\w'"][-_]?token|(?:api|access|account|private|secret|subscription)[-_]?key|user\.info|cookie|authorization"#;
+    Regex::new(&format!(r#"(?i)(?:{names})s?(?:\\*['"][:,]| ?[:=]|>) ?"#))
+        .expect("the pattern is valid")
+});
+
+/// In the logs of Kafka clients, an API key is the type of a request, such as `apiKey=PRODUCE` or `"apiKey":0`.
+static REQUEST_TYPE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r#"^(?i:api_?key)"?[:=] ?(?:\d{1,2}|[A-Z_]+)(?:[ ,)}]|$)"#)
         .expect("the pattern is valid")
 });
 
@@ -36,8 +42,11 @@ pub fn without_passwords(text: &str) -> String {
 /// Like [`without_passwords`], but also replaces everything after the name of a secret. Logs print values in too many formats
 /// to tell where one ends.
 pub fn log_line_without_secrets(line: &str) -> String {
-    let line = without_passwords(line);
-    SECRET_IN_LOG.replace(&line, "${1}***").into_owned()
+    let mut names = NAME_OF_SECRET.find_iter(line);
+    match names.find(|name| !REQUEST_TYPE.is_match(&line[name.start()..])) {
+        Some(name) => format!("{}***", without_passwords(&line[..name.end()])),
+        None => without_passwords(line),
+    }
 }
 
 #[cfg(test)]
@@ -73,6 +82,8 @@ mod tests {
             "failed: Cookie: theme=dark; sid=SECRET",
             r#"failed: {"x-api-key":["SECRET"]}"#,
             r#"failed: {"token":"SECRET"}"#,
+            "failed: basic.auth.user.info=key:SECRET",
+            "failed: <password>SECRET</password>",
             "failed: map[Authorization:[Basic SECRET]]",
             r#"failed: {\"accessToken\":\"SECRET\"}"#,
             "failed: [(b'authorization', b'Token SECRET')]",
@@ -90,5 +101,7 @@ mod tests {
         ] {
             assert_eq!(log_line_without_secrets(line), line);
         }
+        let request_error = log_line_without_secrets(r#"{"apiKey":0,"message":"Not leader"}"#);
+        assert!(request_error.contains("Not leader"), "{request_error}");
     }
 }

@@ -62,5 +62,10 @@ fn may_still_retry(traffic: &Traffic, missing: &[BatchPart<'_>]) -> bool {
         .map(|disturbance| disturbance.end)
         .chain(missing.iter().map(|part| part.batch.ended))
         .fold(Duration::ZERO, Duration::max);
-    traffic.open_connections > 0 && has_fault && traffic.now < excused_until + STUCK_AFTER
+    // With `acks=0`, a producer never learns that a retry is needed.
+    let expects_ack = missing.iter().any(|part| part.batch.acks != 0);
+    expects_ack
+        && traffic.open_connections > 0
+        && has_fault
+        && traffic.now < excused_until + STUCK_AFTER
 }

@@ -173,15 +173,22 @@ impl Checker {
             .collect()
     }
 
-    /// The topic whose writes with `acks=0` are most likely to lose outputs. With `--allow weak-acks`, only an output of a rule counts.
-    pub(super) fn topic_without_acks(&self) -> Option<(String, TopicUse)> {
+    /// The topics whose writes with `acks=0` may lose outputs, the most likely one first. With `--allow weak-acks`, only the
+    /// outputs of rules count.
+    pub(super) fn topics_without_acks(&self) -> Vec<(String, TopicUse)> {
         let is_allowed = self.options.allowed.contains(&FindingKind::WeakAcks);
         let batches = self.output_batches();
-        let topics = self.recording.topics_without_acks().into_iter();
-        topics
+        let mut topics: Vec<_> = self
+            .recording
+            .topics_without_acks()
+            .into_iter()
             .filter(|(_, topic_use)| *topic_use == TopicUse::Output || !is_allowed)
-            .min_by_key(|(topic, topic_use)| (*topic_use, Reverse(batches.get(topic).copied())))
             .map(|(topic, topic_use)| (topic.to_owned(), topic_use))
+            .collect();
+        topics.sort_by_key(|(topic, topic_use)| {
+            (*topic_use, Reverse(batches.get(&**topic).copied()))
+        });
+        topics
     }
 
     /// The topics for which the service has committed offsets.

@@ -354,7 +354,7 @@ impl<'a> CrashTest<'a> {
     /// Repeats `leader-kill` if it passed before the service began to use `acks=0` for a topic that outputs may depend on.
     /// The round repeats at most once, because it never passes while such a topic exists.
     fn repeat_round_for_writes_without_acks(&mut self) {
-        if !self.is_over && self.harness.checker().topic_without_acks().is_some() {
+        if !self.is_over && !self.harness.checker().topics_without_acks().is_empty() {
             self.result.rounds.retain(|result| {
                 !(result.round.is_leader_kill() && result.status == RoundStatus::Passed)
             });

@@ -142,6 +142,10 @@ pub(super) const WRITTEN_ELSEWHERE: Diagnosis = Diagnosis::unknown(
     "Before its commit, the service wrote to a topic that the rule does not name. If that topic has its dead letters, add it to the rule.",
 );
 
+pub(super) const PASSED_ON: Diagnosis = Diagnosis::unknown(
+    "Before its commit, the service wrote to a topic that it also consumes, so a later stage may have lost the record. Give each stage its own rule, such as `in -> middle` and `middle -> out`.",
+);
+
 pub(super) const COMMITTED_WHILE_CUT_OFF: Diagnosis = Diagnosis {
     cause: Some(
         "The service committed the record's offset while it could not reach the dependency. Kafka does not deliver a committed record again.",

@@ -136,7 +136,10 @@ impl<'a> PassedRecord<'a> {
         } else if diagnosis == diagnosis::COMMITTED_AFTER_ABORT {
             steps.add_errors(&until_commit);
             self.add_aborted_output(steps);
-        } else if let Some(batch) = self.possible_dead_letter() {
+        } else if let Some(batch) = self.possible_dead_letter().or_else(|| {
+            self.write_to_next_stage()
+                .filter(|_| diagnosis == diagnosis::PASSED_ON)
+        }) {
             steps.add_ack(
                 batch,
                 &format!("writes a batch to {}", batch.partition.topic),
@@ -169,6 +172,7 @@ impl<'a> PassedRecord<'a> {
             _ if has_ignored(WriteKind::Kafka) && !self.is_retrying_at_commit() => {
                 diagnosis::COMMITTED_AFTER_FAILED_SEND
             }
+            _ if self.write_to_next_stage().is_some() => diagnosis::PASSED_ON,
             _ if has_ignored(WriteKind::Dependency) && self.fetches.len() >= MIN_ATTEMPTS => {
                 diagnosis::GAVE_UP_ON_WRITE
             }
@@ -251,6 +255,23 @@ impl<'a> PassedRecord<'a> {
             *batch.partition.topic == *topic
                 && batch.acked_offset().is_some()
                 && until_commit.contains(&batch.ended)
+        })
+    }
+
+    /// An acknowledged batch between the last fetch and the commit, for a topic that the service consumes and the rule does not
+    /// name. The recording cannot tell whether the record went on in that batch.
+    fn write_to_next_stage(&self) -> Option<&SentBatch> {
+        let recording = self.matching.recording;
+        let rule = self.matching.rule;
+        let until_commit = *self.last_attempt.start()..=self.commit.at;
+        let is_named = |side: &Side| *side == rule.input || rule.outputs.contains(side);
+        let mut seen = HashSet::new();
+        recording.traffic.batches.iter().find(|batch| {
+            batch.acked_offset().is_some()
+                && until_commit.contains(&batch.ended)
+                && seen.insert(&batch.partition.topic)
+                && !recording.sides(&batch.partition).iter().any(is_named)
+                && recording.is_consumed(&batch.partition.topic)
         })
     }
 

@@ -241,8 +241,14 @@ impl ApplicationReport {
             }
         }
         drop_consequences_of_denials(&mut self.findings);
-        self.findings
-            .sort_by_key(|finding| (finding.severity, finding.kind));
+        // The stages of a service can break several rules with one mistake, and only one of them shows its cause.
+        self.findings.sort_by_key(|finding| {
+            let has_cause = finding
+                .explanation
+                .iter()
+                .any(|explanation| explanation.cause.is_some());
+            (finding.severity, finding.kind, !has_cause)
+        });
     }
 
     /// `crash-test` explains a defect or a round before the log of the service is read.

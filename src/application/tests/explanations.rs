@@ -306,6 +306,18 @@ fn a_held_write_without_acks_to_an_intermediate_topic_is_explained_by_that_setti
 }
 
 #[test]
+fn a_commit_after_a_write_to_an_intermediate_topic_is_not_blamed() {
+    let passed_on = half_done()
+        .fetched(0, 0)
+        .with(|run| run.traffic.fetches.last_mut().unwrap().partition.topic = "middle".into())
+        .acked("")
+        .last(|batch| batch.partition.topic = "middle".into());
+    let explanation = explanation(passed_on.committed(2).fault(APP_KILL));
+    assert_eq!(explanation.cause, None);
+    assert!(explanation.fix.unwrap().contains("each stage"));
+}
+
+#[test]
 fn a_write_without_acks_before_the_fetch_is_no_cause() {
     let hold = ClientFault::for_all(ClientEffect::HoldWrites("out".into()));
     let held = half_done()

@@ -20,19 +20,20 @@ const MIN_REPLICAS: usize = 3;
 /// Kills a leader that the service uses. The round never passes if outputs may depend on writes with `acks=0`, because the
 /// kill may have missed those writes.
 pub(super) async fn kill_leader(harness: &mut Harness<'_>) -> Outcome {
-    let Some((topic, topic_use)) = harness.checker().topic_without_acks() else {
+    let topics = harness.checker().topics_without_acks();
+    let Some((topic, _)) = topics.first() else {
         return kill_used_leader(harness).await;
     };
-    status_so_far(lose_write_without_acks(harness, &topic).await)?;
+    status_so_far(lose_write_without_acks(harness, topic).await)?;
     harness.environment().heal(HealScope::All).await?;
     harness.catch_up().await?;
-    let risk = risk_without_acks(&topic, topic_use);
-    Err(RoundEnd::undecided(
-        match status_so_far(kill_used_leader(harness).await)? {
-            RoundStatus::Passed => risk,
-            other => format!("{risk}; the round was incomplete: {}", other.reason()),
-        },
-    ))
+    let status = status_so_far(kill_used_leader(harness).await)?;
+    // The service may have used further topics during the round.
+    let risk = risk_without_acks(&harness.checker().topics_without_acks());
+    Err(RoundEnd::undecided(match status {
+        RoundStatus::Passed => risk,
+        other => format!("{risk}; the round was incomplete: {}", other.reason()),
+    }))
 }
 
 /// Kills the leader of a partition that the service writes to, or else of one that it reads.
@@ -68,16 +69,23 @@ async fn lose_write_without_acks(harness: &mut Harness<'_>, topic: &str) -> Outc
     kill(harness, leader).await.map(drop)
 }
 
-fn risk_without_acks(topic: &str, topic_use: TopicUse) -> String {
+/// Names all `topics`, because `--allow weak-acks` applies to all of them.
+fn risk_without_acks(topics: &[(String, TopicUse)]) -> String {
+    let names: Vec<_> = topics.iter().map(|(topic, _)| topic.as_str()).collect();
     let risk = format!(
-        "the service writes to {topic} with acks=0, which can lose records, although this round has lost none; set acks=all"
+        "the service writes to {} with acks=0, which can lose records, although this round has lost none; set acks=all",
+        names.join(" and ")
     );
-    match topic_use {
-        TopicUse::Output => risk,
-        TopicUse::Intermediate | TopicUse::MayBeReadByCommand => {
-            format!("{risk}, or add --allow weak-acks if no output of a rule depends on {topic}")
-        }
+    if topics
+        .iter()
+        .any(|(_, topic_use)| *topic_use == TopicUse::Output)
+    {
+        return risk;
     }
+    format!(
+        "{risk}, or add --allow weak-acks if no output of a rule depends on {}",
+        names.join(" or ")
+    )
 }
 
 async fn last_used_leader(harness: &Harness<'_>, output: Option<&str>) -> Outcome<NodeId> {

@@ -25,7 +25,8 @@ use super::cluster::{
 use super::error::FatalError;
 use super::identity::{self, StoredIndex};
 use super::leadership::{
-    ElectionTriggers, GossipReceiver, GossipSender, LeaderTable, LogEnds, hand_over, run_elections,
+    AwaitedLeaders, ElectionTriggers, GossipReceiver, GossipSender, LeaderTable, LogEnds,
+    hand_over, run_elections,
 };
 use super::link::Links;
 use super::metadata::MetadataApplier;
@@ -300,10 +301,12 @@ fn connect(
 ) -> Result<(NodeContext, Arc<PeerRequestRouter>), FatalError> {
     let boot = BootId(host::random());
     let leaders = LeaderTable::default();
+    let awaited = AwaitedLeaders::default();
     let requests = Arc::new(PeerRequestRouter {
         groups: RaftGroups::default(),
         gossip: GossipReceiver {
             leaders: leaders.clone(),
+            awaited: awaited.clone(),
             log_ends,
         },
         cluster: watch::Sender::new(None),
@@ -317,6 +320,7 @@ fn connect(
             me: spec.node,
             boot,
             leaders: leaders.clone(),
+            awaited,
             links,
         },
         leaders,

@@ -68,7 +68,8 @@ pub(crate) fn advice(cluster: &str, problem: &Problem) -> Vec<String> {
         Problem::StartFailed(node) => vec![logs(&node.0)],
         Problem::StartTimeout(node) => {
             let logs = node.iter().map(|node| logs(&node.0));
-            logs.chain([DOCTOR.into()]).collect()
+            let timeout = "with thousands of partitions or on a busy machine, raise --timeout";
+            logs.chain([DOCTOR.into(), timeout.into()]).collect()
         }
         Problem::LostEntries(node) => {
             let up = command("up -d --wait none");

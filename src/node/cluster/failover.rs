@@ -21,9 +21,10 @@ const RECENT_FAILURE: Duration = Duration::from_secs(1);
 /// cluster, and at most [`defaults::LEADER_PROBE_TIMEOUT`] plus [`defaults::FAILOVER_WAIT_TIMEOUT`].
 pub(crate) async fn wait_for_failover(cluster: &Cluster, partitions: &[GroupId]) {
     if !cluster.spec.settings.election_delay().is_zero() {
-        return;
+        return prioritize_elections(cluster, partitions.iter().copied());
     }
     probe_leaders(cluster, partitions).await;
+    prioritize_elections(cluster, partitions.iter().copied());
     let mut peers = cluster.links.peers();
     let mut leaders = cluster.watch_leaders();
     let elected = async {
@@ -38,6 +39,16 @@ pub(crate) async fn wait_for_failover(cluster: &Cluster, partitions: &[GroupId])
         }
     };
     let _elected_or_late = tokio::time::timeout(defaults::FAILOVER_WAIT_TIMEOUT, elected).await;
+}
+
+/// Call this for the `partitions` that a client needs. Those without a leader are then elected before idle partitions.
+pub(crate) fn prioritize_elections(cluster: &Cluster, partitions: impl Iterator<Item = GroupId>) {
+    let leaderless: Vec<_> = partitions
+        .filter(|partition| cluster.leadership(*partition).leader.is_none())
+        .collect();
+    if !leaderless.is_empty() {
+        cluster.context.gossip.prioritize_elections(leaderless);
+    }
 }
 
 /// Returns when the peers that are up know that this node shuts down, or after [`defaults::DEAD_AFTER`]. Otherwise they

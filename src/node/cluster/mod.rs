@@ -34,7 +34,7 @@ pub(crate) use alter_topics::{NewPartitions, alter_configs, commit_command, crea
 pub(crate) use changes::{CreateMode, create_topics, delete_topics, too_many_partitions};
 use chronik_model::{BootId, GroupId, NodeId, NodeSpec, TopicId, Voters, defaults};
 use chronik_platform::host::HashMap;
-pub(crate) use failover::{confirm_shutdown, wait_for_failover};
+pub(crate) use failover::{confirm_shutdown, prioritize_elections, wait_for_failover};
 pub(crate) use fence_timer::SharedFenceTimer;
 use kafka_protocol::ResponseError;
 pub(crate) use maintenance::{purge_metadata_log, run_node_maintenance};

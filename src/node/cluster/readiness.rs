@@ -74,6 +74,8 @@ pub(crate) struct LeaderlessPartition {
 struct LeaderWait {
     since: Instant,
     deadline: Instant,
+    /// The number of partitions that the node had to wait for at the last scan.
+    awaited: usize,
     fewest_awaited: usize,
     /// A partition for which the node had to wait at the last scan. No scan is needed until that changes.
     blocker: Option<GroupId>,
@@ -85,12 +87,14 @@ impl LeaderWait {
         Self {
             since,
             deadline: since + LEADERS_TIMEOUT,
+            awaited: 0,
             fewest_awaited: usize::MAX,
             blocker: None,
         }
     }
 
     fn note_awaited(&mut self, count: usize) {
+        self.awaited = count;
         if count < self.fewest_awaited {
             self.fewest_awaited = count;
             self.deadline = self.deadline.max(Instant::now() + NEXT_LEADER_TIMEOUT);
@@ -318,6 +322,10 @@ fn waits_for_leaders(cluster: &Cluster, wait: &mut LeaderWait) -> Readiness {
         return Readiness::Ready;
     };
     let partition = image.name_of(blocker);
+    let total = match wait.awaited {
+        1 => String::new(),
+        count => format!(" ({count} partitions are not ready)"),
+    };
     let lacks_replica = awaits_replica(cluster, blocker, &live);
     if Instant::now() < wait.deadline {
         let awaited = if lacks_replica {
@@ -325,12 +333,12 @@ fn waits_for_leaders(cluster: &Cluster, wait: &mut LeaderWait) -> Readiness {
         } else {
             "a leader"
         };
-        return Readiness::NotReady(format!("{awaited} of {partition}"));
+        return Readiness::NotReady(format!("{awaited} of {partition}{total}"));
     }
     let text = if lacks_replica {
-        format!("its replica of {partition} is not complete yet")
+        format!("its replica of {partition} is not complete yet{total}")
     } else {
-        format!("{partition} has no leader, although most of its voters run")
+        format!("{partition} has no leader, although most of its voters run{total}")
     };
     report(&NodeReport::Notice { text });
     Readiness::Ready

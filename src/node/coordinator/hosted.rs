@@ -14,7 +14,7 @@ use tokio_util::task::TaskTracker;
 use super::find::{coordinator, error_entry};
 use super::internal_topic::partition_of;
 use super::{CoordinatorShard, InternalTopic, StateMachine, limits};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, prioritize_elections};
 use crate::metadata::TopicImage;
 use crate::partition::Partition;
 
@@ -169,6 +169,11 @@ impl<M: StateMachine> HostedCoordinators<M> {
                 return vec![error; keys.len()];
             }
         };
+        let partition_count = topic.partitions.len() as u32;
+        let partitions = keys
+            .iter()
+            .map(|key| topic.group(partition_of(key, partition_count)));
+        prioritize_elections(&self.cluster, partitions);
         let mut leaders = self.cluster.watch_leaders();
         let wait = tokio::time::sleep(limits::LEADER_WAIT);
         tokio::pin!(wait);

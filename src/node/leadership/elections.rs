@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::GossipSender;
-use super::campaign::{Campaign, LastLeader, VoterView};
+use super::campaign::{Campaign, LastLeader, Priority, VoterView};
 use super::gossip::{GossipMessage, LogEnds};
 use super::waiting_campaigns::WaitingCampaigns;
 use crate::link::PeerTable;
@@ -39,6 +39,9 @@ use crate::raft::{FIRST_COMMIT_TIMEOUT, RaftGroup, RaftGroups};
 /// group. After a start all groups need a leader. If all elections ran together, they would not
 /// finish in time, and candidates would depose the winners again.
 const MAX_CONCURRENT_ELECTIONS: usize = 16;
+/// The limit for a partition that a client waits for. It is higher, so that such a partition need not wait until the
+/// election of an idle one has ended.
+const MAX_CONCURRENT_AWAITED_ELECTIONS: usize = 64;
 /// If [`MAX_CONCURRENT_ELECTIONS`] delays a campaign, the task checks again after this time, or as
 /// soon as a leader announces itself.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(5);
@@ -66,6 +69,7 @@ pub(crate) async fn run_elections(
     delay: Duration,
 ) {
     let mut leaders = gossip.leaders.watch();
+    let mut awaited = gossip.awaited.watch();
     let mut started = groups.watch();
     let mut elections = ElectionTask {
         peers: gossip.links.peers(),
@@ -88,6 +92,7 @@ pub(crate) async fn run_elections(
                 changed.is_ok()
             }
             changed = leaders.changed() => changed.is_ok(),
+            changed = awaited.changed() => changed.is_ok(),
             changed = started.changed() => changed.is_ok(),
             changed = triggers.leader_lost.changed() => changed.is_ok(),
             changed = triggers.leaving.changed() => changed.is_ok(),
@@ -129,7 +134,7 @@ struct ElectionTask {
     unconfirmed: HashMap<GroupId, (u64, Instant)>,
     /// These campaigns are not in `campaigns`.
     waiting: WaitingCampaigns,
-    /// The groups that the next round must check, because a peer has sent its log end or their turn has come.
+    /// The groups that the next round must check, because a peer has sent its log end, a client waits, or their turn has come.
     must_check: HashSet<GroupId>,
     /// A round before this time checks only the groups of [`Self::urgent_groups`].
     next_full_round: Instant,
@@ -189,6 +194,10 @@ impl ElectionTask {
             self.must_check.insert(id);
         }
         let now = Instant::now();
+        for id in self.gossip.awaited.take() {
+            self.campaign(id, now).mark_awaited(now);
+            self.must_check.insert(id);
+        }
         self.has_unchecked_groups = now < self.next_full_round;
         if self.has_unchecked_groups {
             let groups = self.urgent_groups(now);
@@ -228,16 +237,20 @@ impl ElectionTask {
             .iter()
             .filter_map(|group| Some((group, self.update_campaign(group, &peers, now)?)))
             .collect();
-        leaderless.sort_by_cached_key(|(group, _)| self.campaigns[&group.id()].last_rank());
-        let mut free = self.free(now);
+        leaderless.sort_by_cached_key(|(group, _)| self.campaigns[&group.id()].priority());
+        let mut pending = self.pending_elections(now);
         let mut log_ends: BTreeMap<NodeId, LogEnds> = BTreeMap::new();
         let mut due = Vec::new();
         for (group, view) in leaderless {
             let id = group.id();
             let campaign = self.campaign(id, now);
-            if campaign.is_due(now) && (id.is_metadata() || free > 0) {
+            let limit = match campaign.priority() {
+                Priority::Awaited => MAX_CONCURRENT_AWAITED_ELECTIONS,
+                Priority::Idle { .. } => MAX_CONCURRENT_ELECTIONS,
+            };
+            if campaign.is_due(now) && (id.is_metadata() || pending < limit) {
                 let pause = campaign.count_attempt(group.status().term + 1, now, host::random());
-                free = free.saturating_sub(1);
+                pending += 1;
                 due.push((Arc::clone(group), pause));
             }
             // After each campaign, `peers_to_notify` returns all reached voters again. If the
@@ -308,10 +321,10 @@ impl ElectionTask {
         self.unconfirmed.retain(|id, _| groups.get(*id).is_some());
     }
 
-    /// The number of further groups in which this node may campaign now.
-    fn free(&self, now: Instant) -> usize {
+    /// The number of groups in which this node has campaigned, and may still win.
+    fn pending_elections(&self, now: Instant) -> usize {
         let pending = self.campaigns.values().filter(|one| one.is_pending(now));
-        MAX_CONCURRENT_ELECTIONS.saturating_sub(pending.count())
+        pending.count()
     }
 
     fn view<'a>(

@@ -4,7 +4,7 @@ use chronik_model::{BootId, GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
-use super::{LeaderInfo, LeaderTable};
+use super::{AwaitedLeaders, LeaderInfo, LeaderTable};
 use crate::link::{Links, PeerMethod};
 use crate::storage::LogPosition;
 
@@ -12,6 +12,8 @@ use crate::storage::LogPosition;
 pub(crate) enum GossipMessage {
     Leaders(Vec<LeaderInfo>),
     LogEnds(LogEnds),
+    /// A client of the sender waits for a leader of these partitions.
+    Awaited(Vec<GroupId>),
 }
 
 /// The last log position of the sender's replica, for each group of which the sender knows no valid
@@ -24,6 +26,7 @@ pub(crate) struct GossipSender {
     pub me: NodeId,
     pub boot: BootId,
     pub leaders: LeaderTable,
+    pub awaited: AwaitedLeaders,
     pub links: Links,
 }
 
@@ -32,6 +35,12 @@ impl GossipSender {
     pub(crate) fn announce(&self, info: LeaderInfo) {
         self.leaders.record(info.clone());
         self.send_to_all(&GossipMessage::Leaders(vec![info]));
+    }
+
+    /// Makes all nodes hold the elections of `groups` first. The candidate may be any of their replicas.
+    pub(crate) fn prioritize_elections(&self, groups: Vec<GroupId>) {
+        self.awaited.add(&groups);
+        self.send_to_all(&GossipMessage::Awaited(groups));
     }
 
     /// Resends this node's announcements of which Raft groups it leads or has stopped leading, in one message per peer.
@@ -89,19 +98,21 @@ impl GossipSender {
 
 pub(crate) struct GossipReceiver {
     pub leaders: LeaderTable,
+    pub awaited: AwaitedLeaders,
     /// Passes log ends on to the election task.
     pub log_ends: mpsc::Sender<(NodeId, LogEnds)>,
 }
 
 impl GossipReceiver {
-    /// Reads a gossip message from the peer `from`. Records announced leaders in the leader table, and passes reported
-    /// log ends to the election task. Logs and drops a malformed message.
+    /// Reads a gossip message from the peer `from`. Records announced leaders in the leader table, and passes the rest
+    /// to the election task. Logs and drops a malformed message.
     pub(crate) fn receive(&self, from: NodeId, payload: &[u8]) {
         match rmp_serde::from_slice(payload) {
             Ok(GossipMessage::Leaders(leaders)) => self.on_leaders(from, leaders),
             // If the queue is full, the log ends are dropped. An election does not depend on them:
             // it waits for log ends only for a short time.
             Ok(GossipMessage::LogEnds(ends)) => drop(self.log_ends.try_send((from, ends))),
+            Ok(GossipMessage::Awaited(groups)) => self.awaited.add(&groups),
             Err(error) => {
                 tracing::warn!(%from, %error, "ignored a malformed message from another node");
             }
@@ -167,6 +178,7 @@ mod tests {
         let leaders = LeaderTable::default();
         let receiver = GossipReceiver {
             leaders: leaders.clone(),
+            awaited: AwaitedLeaders::default(),
             log_ends,
         };
         for (from, term) in [(NodeId(1), 5), (NodeId(2), 4)] {

@@ -14,6 +14,7 @@
 //! `initializer_replacer` makes sure that new groups hold their first election.
 
 mod announcer;
+mod awaited_leaders;
 mod campaign;
 mod elections;
 mod gossip;
@@ -23,6 +24,7 @@ mod leader_table;
 mod waiting_campaigns;
 
 pub(crate) use announcer::Announcer;
+pub(crate) use awaited_leaders::AwaitedLeaders;
 pub(crate) use elections::{ElectionTriggers, run_elections};
 pub(crate) use gossip::{GossipReceiver, GossipSender, LogEnds};
 pub(crate) use handover::{

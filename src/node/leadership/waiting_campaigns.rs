@@ -6,15 +6,14 @@ use std::hash::BuildHasher;
 use chronik_model::GroupId;
 use chronik_platform::host::{HashMap, HashState};
 
-use super::campaign::Campaign;
+use super::campaign::{Campaign, Priority};
 
 /// The election task does not look at a campaign while it is here, so thousands of them cost no time.
 #[derive(Default)]
 pub(super) struct WaitingCampaigns {
     by_group: HashMap<GroupId, Campaign>,
-    /// By [`Campaign::last_rank`], so that most partitions elect their preferred leader and need no transfer later.
-    order: BTreeSet<(u32, u64, GroupId)>,
-    /// Gives each node another order within a rank. Otherwise two nodes would campaign in the same groups together.
+    order: BTreeSet<(Priority, u64, GroupId)>,
+    /// Gives each node another order within a priority. Otherwise two nodes would campaign in the same groups together.
     shuffle: HashState,
 }
 
@@ -48,7 +47,7 @@ impl WaitingCampaigns {
         self.order.is_empty()
     }
 
-    fn position(&self, id: GroupId, campaign: &Campaign) -> (u32, u64, GroupId) {
-        (campaign.last_rank(), self.shuffle.hash_one(id), id)
+    fn position(&self, id: GroupId, campaign: &Campaign) -> (Priority, u64, GroupId) {
+        (campaign.priority(), self.shuffle.hash_one(id), id)
     }
 }

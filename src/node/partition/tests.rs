@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 
 use super::proposer::{AppendPermission, ProposerEvent};
 use super::*;
-use crate::leadership::GossipSender;
+use crate::leadership::{AwaitedLeaders, GossipSender};
 use crate::link::{Links, PeerError, PeerHandler, PeerMethod, RequestBody};
 use crate::raft::{
     GroupDeps, GroupEvents, GroupMembership, LogLoss, MembershipChange, ReplicaNodes,
@@ -92,6 +92,7 @@ impl SingleReplica {
                 me: ME,
                 boot: BootId(1),
                 leaders: leaders.clone(),
+                awaited: AwaitedLeaders::default(),
                 links: links.clone(),
             },
             leaders,

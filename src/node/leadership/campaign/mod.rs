@@ -99,6 +99,16 @@ impl VoterView<'_> {
     }
 }
 
+/// The order in which the campaigns of a node start, if not all of them may run at once.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Priority {
+    /// A client waits for the leader.
+    Awaited,
+    /// `rank` voters come before this node. With the lowest rank first, most partitions elect their preferred leader, and
+    /// need no transfer later.
+    Idle { rank: u32 },
+}
+
 /// The state of this node's campaign in one group that has lost its leader.
 #[derive(Debug)]
 pub(super) struct Campaign {
@@ -118,6 +128,8 @@ pub(super) struct Campaign {
     better_voter: Option<NodeId>,
     due_at: Option<Instant>,
     last_rank: u32,
+    /// Whether a client waits for the leader of the group.
+    is_awaited: bool,
     /// The number of elections since the group lost its leader or a voter returned.
     elections: u32,
     /// The voters that this node reached when it last checked the group.
@@ -140,6 +152,7 @@ impl Campaign {
             better_voter: None,
             due_at: None,
             last_rank: 0,
+            is_awaited: false,
             elections: 0,
             reached: BTreeSet::new(),
             pending_until: None,
@@ -298,9 +311,25 @@ impl Campaign {
             .count() as u32
     }
 
-    /// How many voters came before this node when it last planned to campaign.
-    pub(super) fn last_rank(&self) -> u32 {
-        self.last_rank
+    /// Records that a client waits for the leader of the group.
+    ///
+    /// All voters learn this at the same moment, and the campaigns of several may be overdue. So each waits for its rank
+    /// again. Otherwise they would split the votes.
+    pub(super) fn mark_awaited(&mut self, now: Instant) {
+        if !self.is_awaited && self.is_due(now) {
+            self.due_at = Some(now + defaults::NEXT_CANDIDATE * self.last_rank);
+        }
+        self.is_awaited = true;
+    }
+
+    pub(super) fn priority(&self) -> Priority {
+        if self.is_awaited {
+            Priority::Awaited
+        } else {
+            Priority::Idle {
+                rank: self.last_rank,
+            }
+        }
     }
 
     /// Whether it is time for this node to campaign.

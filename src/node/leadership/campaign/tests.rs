@@ -356,3 +356,22 @@ fn jitter_lengthens_the_wait_between_two_election_campaigns() {
     let now = Instant::now();
     assert_eq!(opened(now).count_attempt(1, now, 1.0), RETRY * 2);
 }
+
+#[test]
+fn overdue_campaigns_that_a_client_waits_for_start_in_the_order_of_their_ranks() {
+    let now = Instant::now();
+    let later = now + Duration::from_secs(5);
+    for (me, other, delay) in [(2, 3, Duration::ZERO), (3, 2, defaults::NEXT_CANDIDATE)] {
+        let peers = table(&[(1, peer(false, &[])), (other, peer(true, &[2, 3]))]);
+        let mut campaign = opened(now);
+        campaign.record_log_end(NodeId(other), Some(end(1, 8)));
+        campaign.decide(now, &view(me, &peers, 1), Some(end(1, 8)), 0.0);
+        campaign.mark_awaited(later);
+        assert_eq!(campaign.wake_at(), later + delay);
+        assert!(campaign.priority() < Priority::Idle { rank: 0 });
+
+        // A client that asks again and again must not postpone the campaign.
+        campaign.mark_awaited(later + delay);
+        assert!(campaign.is_due(later + delay));
+    }
+}

@@ -189,7 +189,7 @@ impl CrashTestResult {
     pub(crate) fn note_early_commit(&mut self) {
         for result in &mut self.rounds {
             if result.is_passed_kill_before_produce() {
-                let why = "the service has committed offsets before their outputs were acknowledged, but no kill fell between such a commit and its output; if it passes records on through a topic that it also consumes, give each stage its own rule";
+                let why = "the service has committed offsets before their outputs were acknowledged, but no kill fell between such a commit and its output; if its outputs are made from a topic that it writes itself, give each stage its own rule";
                 result.status = RoundStatus::Missed(why.into());
             }
         }

@@ -143,7 +143,7 @@ pub(super) const WRITTEN_ELSEWHERE: Diagnosis = Diagnosis::unknown(
 );
 
 pub(super) const PASSED_ON: Diagnosis = Diagnosis::unknown(
-    "Before its commit, the service wrote to a topic that it also consumes, so a later stage may have lost the record. Give each stage its own rule, such as `in -> middle` and `middle -> out`.",
+    "Before its commit, the service wrote to a topic that it also consumes, so the record may have gone on through that topic. If the outputs are made from that topic, check each stage with its own rule, such as `in -> middle` and `middle -> out`. If they are not, does the service commit before its output is stored?",
 );
 
 pub(super) const COMMITTED_WHILE_CUT_OFF: Diagnosis = Diagnosis {

@@ -100,9 +100,10 @@ impl<'a> PassedRecord<'a> {
         let interruption = self.first_interruption(&steps, &writes);
         let diagnosis = self.diagnose(&writes, interruption);
         let is_early = diagnosis.commit_mark == Some(Mark::TooEarly);
-        // An early commit or a write with acks=0 may lose the record only at a later fault. For other causes, the steps
-        // end at the commit.
-        let is_lost_later = is_early || diagnosis == diagnosis::SENT_WITHOUT_ACKS;
+        // An early commit, a write with acks=0 or a later stage may lose the record only at a later fault. For other
+        // causes, the steps end at the commit.
+        let is_lost_later =
+            is_early || [diagnosis::SENT_WITHOUT_ACKS, diagnosis::PASSED_ON].contains(&diagnosis);
         let until = match interruption {
             _ if !is_lost_later => self.commit.at,
             Some(interruption) => interruption.at.max(self.commit.at),

@@ -83,7 +83,7 @@ fn risk_without_acks(topics: &[(String, TopicUse)]) -> String {
         return risk;
     }
     format!(
-        "{risk}, or add --allow weak-acks if no output of a rule depends on {}",
+        "{risk}, or add --allow weak-acks if no output of a rule depends on its writes to {}",
         names.join(" or ")
     )
 }

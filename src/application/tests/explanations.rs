@@ -285,7 +285,7 @@ fn a_held_write_without_acks_is_explained_by_that_setting() {
 #[test]
 fn a_held_write_without_acks_to_an_intermediate_topic_is_explained_by_that_setting() {
     let hold = ClientFault::for_all(ClientEffect::HoldWrites("middle".into()));
-    let held = half_done()
+    let run = half_done()
         .fetched(0, 0)
         .with(|run| run.traffic.fetches.last_mut().unwrap().partition.topic = "middle".into())
         .acked("")
@@ -294,7 +294,7 @@ fn a_held_write_without_acks_to_an_intermediate_topic_is_explained_by_that_setti
             batch.acks = 0;
         })
         .fault(Fault::Client(hold));
-    let explanation = explanation(held.committed(2).fault(KILL));
+    let explanation = explanation(run.committed(2).fault(KILL));
     let cause = explanation.cause.unwrap();
     assert!(cause.contains("acks=0"), "{cause}");
     let marks = Vec::from_iter(explanation.steps.iter().filter_map(|step| step.mark));
@@ -320,14 +320,12 @@ fn a_commit_after_a_write_to_an_intermediate_topic_is_not_blamed() {
 #[test]
 fn a_write_without_acks_before_the_fetch_is_no_cause() {
     let hold = ClientFault::for_all(ClientEffect::HoldWrites("out".into()));
-    let held = half_done()
+    let run = half_done()
         .last(|batch| batch.acks = 0)
         .after(1)
         .fetched(1, 2)
         .fault(Fault::Client(hold));
-    let cause = explanation(held.committed(2).fault(APP_KILL))
-        .cause
-        .unwrap();
+    let cause = explanation(run.committed(2).fault(APP_KILL)).cause.unwrap();
     assert!(cause.contains("before its output was stored"), "{cause}");
 }
 

@@ -241,12 +241,18 @@ impl ApplicationReport {
             }
         }
         drop_consequences_of_denials(&mut self.findings);
-        // The stages of a service can break several rules with one mistake, and only one of them shows its cause.
-        self.findings.sort_by_key(|finding| {
-            let has_cause = finding
-                .explanation
-                .iter()
-                .any(|explanation| explanation.cause.is_some());
+        // The stages of a service can break several rules with one mistake, and only one of those rules shows its cause.
+        let subjects_with_cause: Vec<_> = self
+            .findings
+            .iter()
+            .filter(|finding| {
+                let explanation = finding.explanation.as_ref();
+                explanation.is_some_and(|explanation| explanation.cause.is_some())
+            })
+            .map(|finding| (finding.kind, finding.subject.clone()))
+            .collect();
+        self.findings.sort_by_cached_key(|finding| {
+            let has_cause = subjects_with_cause.contains(&(finding.kind, finding.subject.clone()));
             (finding.severity, finding.kind, !has_cause)
         });
     }

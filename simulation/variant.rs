@@ -20,7 +20,9 @@ const NODE_COUNTS: [u8; 3] = [3, 3, 5];
 const RATES: [u32; 3] = [50, 100, 200];
 const SYNC_TIMES_MS: [u64; 4] = [0, 1, 3, 8];
 const POWER_LOSS_CHANCES: [f64; 3] = [0.0, 0.5, 1.0];
-const MAX_CLOCK_LAGS_SECS: [u64; 4] = [0, 0, 2, 600];
+/// Each is shorter than the workload's transaction timeout of five minutes. As in Kafka, a coordinator measures that timeout
+/// with the wall clock, so after a longer jump it rightly aborts a transaction that has just begun.
+const MAX_CLOCK_LAGS_SECS: [u64; 4] = [0, 0, 2, 240];
 /// The smallest allowed size, with which a run fills several files, and the default.
 const WAL_BYTES: [&str; 2] = ["4194304", "16777216"];
 

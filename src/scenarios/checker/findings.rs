@@ -10,7 +10,10 @@ use serde::{Serialize, Serializer};
 use super::facts::HistoryIndex;
 use super::{explanation, related_events};
 use crate::Invariant;
-use crate::history::{Expectation, History, Micros, ReplicaRead, TopicPartition, ValueId};
+use crate::history::{
+    ClientSpan, Expectation, History, Micros, ReplicaRead, TopicPartition, ValueId,
+};
+use crate::metrics::Gap;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -278,6 +281,16 @@ impl<'a> ViolationLog<'a> {
             expectation: None,
             needs_no_fault: history.faults.is_empty(),
         });
+    }
+
+    /// Records that the client of `span` was not served in time during `gap`. `what` describes that in one line.
+    pub(super) fn record_stall(&mut self, span: &ClientSpan, gap: &Gap, what: String) {
+        let index = self.anomalies.len();
+        let location = ViolationLocation::partition(span.partition).at(gap.during.start);
+        self.record_violation(location, |_| what);
+        if let Some(violation) = self.anomalies.get_mut(index) {
+            violation.explanation = explanation::explain_stall(self.history, span, gap);
+        }
     }
 
     /// Records a state at the end of a wait, which more time might have corrected. It is a violation unless the delays of

@@ -238,8 +238,7 @@ fn check_long_gap(
         Timeliness::InTime => {}
         Timeliness::Explained(lost) => findings.record_missing_evidence(|| lost.explain(&missed)),
         Timeliness::Late(lost) => {
-            let place = ViolationLocation::partition(span.partition).at(start);
-            findings.record_violation(place, |_| format!("{missed}, and there were only {lost}"));
+            findings.record_stall(span, gap, format!("{missed}, and there were only {lost}"));
         }
     }
 }

@@ -9,10 +9,11 @@ use crate::checker::check_history;
 use crate::checker::findings::{InvariantResult, Violation};
 use crate::history::{
     AssignmentId, BatchIdentity, ClientId, Commit, CommitOutcome, CommittedOffset, EndReason,
-    Event, Expectation, ExpectationResult, Header, Healed, History, InapplicableInvariant,
-    MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent, PartitionSeen, ProduceAttempt,
-    ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead, ScenarioEnd, SearchRead, Topic,
-    TopicPartition, TopicSeen, UnexpectedKind, UnexpectedRecord, VERSION, ValueId, ValueRange,
+    Event, Expectation, ExpectationResult, FaultBegan, FaultKind, FaultNumber, Header, Healed,
+    History, InapplicableInvariant, MetadataSeen, Micros, MinimumEvidence, NodeChange, NodeEvent,
+    PartitionSeen, ProduceAttempt, ProduceOutcome, Read, ReadAnswer, Records, ReplicaRead,
+    ScenarioEnd, SearchRead, Topic, TopicPartition, TopicSeen, UnexpectedKind, UnexpectedRecord,
+    VERSION, ValueId, ValueRange,
 };
 
 /// The partition that most tests use.
@@ -303,6 +304,17 @@ pub(crate) fn metadata(node: u64, leader: u64, epoch: i32) -> MetadataSeen {
             partitions: vec![partition(0), partition(1)],
         }],
     }
+}
+
+/// The beginning of a fault on one node.
+pub(crate) fn fault(number: u32, kind: FaultKind, node: u64, at: Micros) -> Event {
+    Event::FaultBegan(FaultBegan {
+        at,
+        fault: FaultNumber(number),
+        kind,
+        nodes: vec![NodeId(node)],
+        edges: Vec::new(),
+    })
 }
 
 pub(crate) fn exit(node: u64, expected: bool) -> Event {

@@ -3,7 +3,8 @@
 use chronik_model::NodeId;
 
 use super::history_builder::{
-    HERE, HistoryBuilder, NODES, THERE, commit, committed, group_read, lost, plain, read,
+    HERE, HistoryBuilder, NODES, THERE, commit, committed, fault, group_read, lost, metadata,
+    plain, read,
 };
 use crate::Invariant;
 use crate::checker::findings::InvariantResult::{self, Failed, Passed, Unknown};
@@ -11,8 +12,8 @@ use crate::checker::{InvariantReport, check_history};
 use crate::history::{
     ClientId, ClientKind, ClientSpan, CommitOutcome, DelaySource, EndReason, Event, FaultBegan,
     FaultEnded, FaultKind, FaultNumber, GapException, GapLimits, History, LoadClient, MachineDelay,
-    MemberLost, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome, StableRead, Topic,
-    Transaction, TransactionOutcome, ValueId, ValueRange,
+    MemberLost, MetadataSeen, Micros, NodeChange, NodeEvent, ProduceAttempt, ProduceOutcome,
+    StableRead, Topic, Transaction, TransactionOutcome, ValueId, ValueRange,
 };
 
 const PRODUCER: LoadClient = LoadClient::Producer {
@@ -82,6 +83,45 @@ fn the_progress_check_fails_on_a_long_period_without_acks_anywhere_in_the_run() 
             "{times:?}"
         );
     }
+}
+
+/// node-1 is killed at 110. Its producer gets the next ack from node-2 at 3,100, which is named as leader at `elected`.
+fn failover(elected: u64) -> HistoryBuilder {
+    let leader = |node, epoch, at| {
+        Event::Metadata(MetadataSeen {
+            at: ms(at),
+            ..metadata(3, node, epoch)
+        })
+    };
+    let to_successor = |at, outcome| ProduceAttempt {
+        broker: NodeId(2),
+        ..plain(1, ms(at).0, outcome)
+    };
+    let history = acks(&[100])
+        .event(leader(1, 1, 0))
+        .event(fault(0, FaultKind::Kill, 1, ms(110)))
+        .send(plain(1, ms(120).0, lost()))
+        .event(leader(2, 2, elected))
+        .send(to_successor(
+            elected + 10,
+            ProduceOutcome::Failed { code: 6 },
+        ))
+        .send(to_successor(3_050, ProduceOutcome::Failed { code: 6 }))
+        .send(to_successor(3_100, ProduceOutcome::Ok { base: 1 }));
+    ran(history, PRODUCER, 3_100)
+}
+
+#[test]
+fn the_explanations_of_stalls_match_their_snapshot() {
+    let behind = acks(&[100, 200]).read(0, ms(150).0, &[(0, 0)]);
+    let histories = [
+        ("a late leader", failover(200)),
+        ("a late election", failover(3_000)),
+        ("no known leader", ran(behind, CONSUMER, 3_000)),
+    ];
+    let texts = histories
+        .map(|(name, history)| format!("# {name}\n{}", report(history).anomalies[0].explanation));
+    insta::assert_snapshot!(texts.join("\n"));
 }
 
 #[test]

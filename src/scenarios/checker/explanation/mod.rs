@@ -1,15 +1,20 @@
 //! Explains a violation by the history of its one record or request, and names the cause if that history shows it.
 
+mod stall;
+
 use std::collections::BTreeSet;
 
+use chronik_client::ErrorCode;
 use chronik_model::NodeId;
 use chronik_report::{Explanation, Mark, Participant, Role, Step};
 
+pub(super) use self::stall::explain_stall;
 use super::findings::{EventKind, RelatedEvent, ViolationLocation};
 use super::related_events::{content_at, offset_of};
 use crate::Invariant;
 use crate::history::{
-    History, Micros, ProduceAttempt, ProduceOutcome, Records, ReplicaRead, TopicPartition,
+    FaultKind, History, Micros, ProduceAttempt, ProduceOutcome, Records, ReplicaRead,
+    TopicPartition,
 };
 
 /// An explanation has this many steps of each kind. The evidence of the violation has more.
@@ -120,12 +125,14 @@ fn add_faults_and_leaders(history: &History, partition: TopicPartition, steps: &
     let (Some(from), Some(to)) = (times.clone().min(), times.max()) else {
         return;
     };
-    for fault in history
+    let mut faults: Vec<_> = history
         .faults
         .iter()
         .filter(|fault| fault.overlaps(from, to))
-        .take(MAX_OF_KIND)
-    {
+        .collect();
+    // A fault that only delays must not take the place of one that stops a node or destroys data.
+    faults.sort_by_key(|fault| matches!(fault.began.kind, FaultKind::Slow | FaultKind::DiskSlow));
+    for fault in faults.into_iter().take(MAX_OF_KIND) {
         let until = fault
             .ended
             .map_or_default(|ended| format!(", until {ended}"));
@@ -259,14 +266,9 @@ impl<'a> RecordHistory<'a> {
             }
             (ProduceOutcome::Ok { .. }, None) => "an ack at the same offset".into(),
             (ProduceOutcome::OkWithoutOffset { .. }, _) => "an ack without an offset".into(),
-            (
-                ProduceOutcome::Failed { code }
-                | ProduceOutcome::Unknown {
-                    code: Some(code), ..
-                },
-                _,
-            ) => format!("error {code}"),
-            (ProduceOutcome::Unknown { code: None, .. }, _) => "no response".into(),
+            _ => attempt
+                .code()
+                .map_or_else(|| "no response".into(), |code| ErrorCode(code).to_string()),
         };
         let record = if position.is_some() {
             "the record"
@@ -418,7 +420,9 @@ impl<'a> RecordHistory<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::tests::history_builder::{HistoryBuilder, committed, idempotent, lost};
+    use crate::checker::tests::history_builder::{
+        HistoryBuilder, committed, fault, idempotent, lost,
+    };
 
     #[test]
     fn the_explanation_of_a_record_and_of_a_request_matches_its_snapshot() {
@@ -434,6 +438,10 @@ mod tests {
             HistoryBuilder::new()
                 .acked(1, 0)
                 .acked(2, 1)
+                .event(fault(0, FaultKind::DiskSlow, 1, Micros(21)))
+                .event(fault(1, FaultKind::DiskSlow, 2, Micros(22)))
+                .event(fault(2, FaultKind::DiskSlow, 3, Micros(23)))
+                .event(fault(3, FaultKind::Kill, 1, Micros(5_000)))
                 .copies(&[1])
                 .violation(Invariant::AckedIsDurable),
             retried.copies(&[1, 1]).violation(Invariant::NoDuplicate),

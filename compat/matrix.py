@@ -28,7 +28,7 @@ MATRIX = [
     Client("kcat", ["Debian"], debian("kcat", "kcat"), kafka("kcat.sh")),
     Client(
         "confluent-kafka",
-        ["2.0.2", "2.16.2"],
+        ["2.0.2", "2.17.0"],
         pypi_with_old_release("2.0.2", "confluent-kafka=={}"),
         kafka("confluent.py", copier="confluent.py"),
     ),

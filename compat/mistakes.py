@@ -163,6 +163,14 @@ def exec_output_without_acks(binary):
         assert code == 0, data["text"]
 
 
+def two_stages(binary, variant, expected):
+    """Without options, the test must guess a rule for each stage, and feed only the first one."""
+    code, data = only_round(binary, "billing_two_stages.py", variant, "--only=kill-before-produce")
+    assert code == expected, data["text"]
+    for line in 'feed = ["orders"]', '"orders -> priced"', '"priced -> invoices"':
+        assert code != 0 or line in data["text"], data["text"]
+
+
 def transaction_error(binary, mistake, round_name):
     """The round fails the variant with the mistake, and passes the correct one."""
     options = ["--expect=orders => invoices", f"--only={round_name}"]
@@ -180,5 +188,7 @@ def cases(binary):
             for variant in "correct", *variants:
                 yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
         yield f"leader-kill/no-acks-once run {number}", partial(exec_output_without_acks, binary)
+        for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
+            yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

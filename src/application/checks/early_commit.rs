@@ -4,6 +4,7 @@
 //! A service that writes such an output after a kill has shown that it stores its inputs, so it is exempt, too.
 //! So is an input that a stream processor may have kept in its changelog.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use chronik_supervisor::traffic::Partition;
@@ -43,10 +44,19 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .iter()
         .filter(|period| period.fault == Fault::Application(ServiceFault::Kill))
         .any(|kill| early.iter().any(|(_, gap)| gap.contains(&kill.began)));
-    let &(first, _) = early.first().filter(|_| !stores_inputs)?;
+    let passed_on = |(input, gap): &(Occurrence<'_>, Range<Duration>)| {
+        let fetch = times.fetches(*input).next()?;
+        matching.write_to_next_stage(&(fetch.at..=gap.start))
+    };
+    let first = early.first().filter(|_| !stores_inputs)?;
+    let first = early
+        .iter()
+        .find(|early| passed_on(early).is_none())
+        .unwrap_or(first);
     Some(RuleProblem::EarlyCommit {
         inputs: early.len(),
-        first,
+        first: first.0,
+        passed_on: passed_on(first),
     })
 }
 

@@ -1,8 +1,11 @@
 //! Finds the input and the output records of a rule by their ids.
 
+use std::collections::HashSet;
 use std::fmt;
+use std::ops::RangeInclusive;
+use std::time::Duration;
 
-use chronik_supervisor::traffic::Partition;
+use chronik_supervisor::traffic::{Partition, SentBatch};
 use indexmap::IndexMap;
 use uuid::Uuid;
 
@@ -222,6 +225,24 @@ impl<'a> Matching<'a> {
             .committed
             .iter()
             .filter_map(|(id, inputs)| Some((&inputs[..], &self.outputs.committed.get(id)?[..])))
+    }
+
+    /// A batch that was acknowledged in `period`, for a topic that the service consumes and the rule does not name. The
+    /// recording cannot tell whether an input went on to a later stage of the service in that batch.
+    pub(crate) fn write_to_next_stage(
+        &self,
+        period: &RangeInclusive<Duration>,
+    ) -> Option<&'a SentBatch> {
+        let recording = self.recording;
+        let is_named = |side: &Side| *side == self.rule.input || self.rule.outputs.contains(side);
+        let mut seen = HashSet::new();
+        recording.traffic.batches.iter().find(|batch| {
+            batch.acked_offset().is_some()
+                && period.contains(&batch.ended)
+                && seen.insert(&batch.partition.topic)
+                && !recording.sides(&batch.partition).iter().any(is_named)
+                && recording.is_consumed(&batch.partition.topic)
+        })
     }
 }
 

@@ -45,6 +45,9 @@ pub(crate) enum RuleProblem<'a> {
     EarlyCommit {
         inputs: usize,
         first: Occurrence<'a>,
+        /// A write that may have passed `first` on to a later stage before its commit. `None` unless each of the inputs
+        /// has such a write.
+        passed_on: Option<&'a SentBatch>,
     },
     Undecided(Doubt),
 }

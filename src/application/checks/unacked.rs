@@ -35,7 +35,7 @@ pub(super) fn check<'a>(
         .into_iter()
         .partition(|part| producer.has_full_log(&part.batch.partition));
     undecided.retain(|part| !producer.was_acked_later(part.batch));
-    // If missing records are allowed, a later retry cannot change the verdict.
+    // If missing records are allowed, the verdict does not wait for their retry.
     let is_allowed = recording.options.allowed.contains(&FindingKind::Unacked);
     let may_retry = !is_allowed && may_still_retry(producer.traffic, &missing);
     // A command that exits with 0 claims to have finished its sends.

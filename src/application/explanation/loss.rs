@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use chronik_report::{Mark, Participant};
-use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, Traffic};
+use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Resumption, SentBatch, Traffic};
 use chronik_supervisor::{ClientEffect, Fault, FaultApi};
 
 use super::Analysis;
@@ -54,18 +54,26 @@ pub(super) fn explain_vanished<'a>(matching: &'a Matching<'a>, at: Duration) -> 
     steps.conclude(diagnosis::VANISHED)
 }
 
-/// An input that was committed before its output, although no fault has lost it.
+/// An input that was committed before its output, although no fault has lost it. The commit is not blamed if the input may
+/// have gone on to a later stage in the batch `passed_on`.
 pub(super) fn explain_early_commit<'a>(
     matching: &'a Matching<'a>,
     input: Occurrence<'a>,
+    passed_on: Option<&SentBatch>,
 ) -> Analysis<'a> {
     let times = &matching.times;
     let fetch = times.fetches(input).next();
     let mut steps = StepList::new(matching.recording, fetch.map_or_default(|fetch| fetch.at));
     steps.add_fetches(fetch.as_slice());
+    if let Some(batch) = passed_on {
+        steps.add_ack(
+            batch,
+            &format!("writes a batch to {}", batch.partition.topic),
+        );
+    }
     if let Some(commit) = times.first_commit_past(input) {
         steps.add_commit(commit, ", past the record");
-        steps.mark(Some(Mark::TooEarly));
+        steps.mark(passed_on.is_none().then_some(Mark::TooEarly));
     }
     let outputs = matching.outputs.committed[&input.id].iter();
     if let Some(batch) = outputs
@@ -80,7 +88,7 @@ pub(super) fn explain_early_commit<'a>(
             ),
         );
     }
-    steps.conclude(diagnosis::COMMITTED_FIRST)
+    steps.conclude(passed_on.map_or(diagnosis::COMMITTED_FIRST, |_| diagnosis::PASSED_ON))
 }
 
 /// The input of a store has no recorded time, so these are the events since the rules last held.

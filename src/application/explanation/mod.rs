@@ -121,8 +121,10 @@ fn analyze<'a>(
                 .iter()
                 .map(|input| loss::explain_vanished(matching, *at).about(input.to_string())),
         ),
-        RuleProblem::EarlyCommit { first, .. } => Box::new(once(
-            loss::explain_early_commit(matching, *first).about(first.to_string()),
+        RuleProblem::EarlyCommit {
+            first, passed_on, ..
+        } => Box::new(once(
+            loss::explain_early_commit(matching, *first, *passed_on).about(first.to_string()),
         )),
         RuleProblem::Stuck { inputs, .. }
         | RuleProblem::Stopped { inputs, .. }
@@ -176,7 +178,7 @@ fn redelivered_first<'a>(
 ) -> impl Iterator<Item = &'a [Occurrence<'a>; 2]> + use<'a> {
     let first = pairs.iter().take(MAX_CANDIDATES).position(|outputs| {
         let input = matching.inputs.committed[&outputs[0].id][0];
-        matching.times.fetches(input).nth(1).is_some()
+        wrong_output::fetches_by_service(matching, input).len() > 1
     });
     let (earlier, rest) = pairs.split_at(first.unwrap_or(0));
     rest.iter().chain(earlier)

@@ -259,21 +259,9 @@ impl<'a> PassedRecord<'a> {
         })
     }
 
-    /// An acknowledged batch between the last fetch and the commit, for a topic that the service consumes and the rule does not
-    /// name. The recording cannot tell whether the record went on in that batch.
     fn write_to_next_stage(&self) -> Option<&SentBatch> {
-        let recording = self.matching.recording;
-        let rule = self.matching.rule;
-        let until_commit = *self.last_attempt.start()..=self.commit.at;
-        let is_named = |side: &Side| *side == rule.input || rule.outputs.contains(side);
-        let mut seen = HashSet::new();
-        recording.traffic.batches.iter().find(|batch| {
-            batch.acked_offset().is_some()
-                && until_commit.contains(&batch.ended)
-                && seen.insert(&batch.partition.topic)
-                && !recording.sides(&batch.partition).iter().any(is_named)
-                && recording.is_consumed(&batch.partition.topic)
-        })
+        self.matching
+            .write_to_next_stage(&(*self.last_attempt.start()..=self.commit.at))
     }
 
     fn follows_failed_transaction(&self) -> bool {

@@ -25,7 +25,11 @@ pub(super) fn explain_duplicate<'a>(
     outputs: [Occurrence<'a>; 2],
 ) -> Analysis<'a> {
     let input = matching.inputs.committed[&outputs[0].id][0];
-    let fetches: Vec<_> = matching.times.fetches(input).collect();
+    let mut fetches = fetches_by_service(matching, input);
+    // A fetch after the repeated write has not caused it.
+    if let Some(last) = matching.times.acked_batch(outputs[1]) {
+        fetches.retain(|fetch| fetch.at <= last.ended);
+    }
     let since = fetches
         .first()
         .map_or(matching.topics.settled_at, |fetch| fetch.at);
@@ -53,6 +57,18 @@ pub(super) fn explain_duplicate<'a>(
         None if input.partition.is_none() => steps.conclude(diagnosis::PUBLISHED_TWICE),
         _ => steps.conclude(diagnosis),
     }
+}
+
+/// The fetches of `input`, without those of a person or a test that looks at the topic with `consume`.
+pub(super) fn fetches_by_service<'a>(
+    matching: &Matching<'a>,
+    input: Occurrence<'_>,
+) -> Vec<&'a FetchedRange> {
+    let times = &matching.times;
+    times
+        .fetches(input)
+        .filter(|fetch| !times.traffic.is_manual(fetch.client))
+        .collect()
 }
 
 /// The cause if the input was already committed at its fetch `again`. `None` if it was not.
@@ -106,9 +122,8 @@ fn repeated_in_topic<'a>(
     let traffic = matching.times.traffic;
     let [first, last] = outputs.map(|output| matching.times.acked_batch(output));
     let until = last.map_or(traffic.now, |batch| batch.ended);
-    let fetches = Vec::from_iter(fetches.iter().copied().filter(|fetch| fetch.at <= until));
     let window = steps.participants.since..=until;
-    steps.add_fetches(&fetches);
+    steps.add_fetches(fetches);
     steps.add_faults_and_failures(&window);
     if let Some(batch) = first {
         steps.add_ack(
@@ -137,7 +152,7 @@ fn repeated_in_topic<'a>(
     let is_redelivered =
         fetches.len() > 1 && first.is_none_or(|first| first.sent < fetches[fetches.len() - 1].at);
     if is_redelivered {
-        add_rebalance_of_running_service(steps, &fetches);
+        add_rebalance_of_running_service(steps, fetches);
     }
     let has_offsets_in_transactions = traffic.commits.iter().any(|commit| commit.transactional);
     match (is_redelivered, first) {

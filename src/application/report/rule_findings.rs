@@ -10,7 +10,7 @@ use crate::checks::manual_changes;
 use crate::checks::matching::{Matching, Occurrence};
 use crate::checks::problem::{Doubt, RuleProblem};
 use crate::explanation;
-use crate::finding::{Finding, FindingKind};
+use crate::finding::{Finding, FindingKind, Severity};
 
 /// Builds the report entry for a problem found by comparing an application's input and output records, such as a lost
 /// input or a duplicate output.
@@ -53,6 +53,11 @@ pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &'a RuleProblem<
         RuleProblem::WithoutInput(outputs) => without_input(matching, FindingKind::UnexpectedOutput, outputs),
         RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, outputs),
         RuleProblem::OutOfOrder(outputs) => about(FindingKind::OutOfOrder, outputs.len(), "out of order"),
+        RuleProblem::EarlyCommit { inputs, passed_on: Some(batch), .. } => {
+            let what = format!("committed before the output was acknowledged, but after a write to {}", batch.partition.topic);
+            Finding { severity: Severity::Unknown, ..about(FindingKind::EarlyCommit, *inputs, &what) }
+                .detail("if the outputs are made from that topic, give each stage its own rule")
+        }
         RuleProblem::EarlyCommit { inputs, .. } => {
             about(FindingKind::EarlyCommit, *inputs, "committed before the output was acknowledged")
                 .detail("a crash in between loses the output; if the service stores its inputs durably before it commits, use --allow early-commit")

@@ -254,6 +254,15 @@ fn a_commit_while_the_producer_still_retries_is_too_early_and_the_kill_is_a_step
 }
 
 #[test]
+fn a_fetch_after_the_repeated_write_is_not_its_cause() {
+    let repeated = || fetched_two("in => out").acked("aba").committed(2);
+    assert_eq!(
+        explanation(repeated().after(1).fetched(0, 2)),
+        explanation(repeated().after(1))
+    );
+}
+
+#[test]
 fn a_held_write_is_explained_by_the_kill_of_its_broker() {
     let held = half_done()
         .fault(hold(FaultApi::Produce))

@@ -292,6 +292,21 @@ fn an_input_in_a_changelog_may_be_committed_before_its_output() {
 }
 
 #[test]
+fn a_commit_after_a_write_to_a_topic_that_the_service_consumes_is_undecided() {
+    let consumes_middle = || {
+        fetched_two("in -> out")
+            .fetched(0, 0)
+            .with(|run| run.traffic.fetches.last_mut().unwrap().partition = partition("middle"))
+    };
+    let two_stages = consumes_middle()
+        .sent("ab", BatchResult::Acked { offset: 0 })
+        .last(|batch| batch.partition = partition("middle"));
+    let verdicts = [two_stages, consumes_middle()]
+        .map(|run| run.committed(2).acked("ab").report().conclusion());
+    assert_eq!(verdicts, [Conclusion::Unknown, Conclusion::Fail]);
+}
+
+#[test]
 fn the_advice_for_a_lost_record_depends_on_what_happened_after_its_fetch() {
     let assert_advice = |run: Run, advice| {
         let details = run.report().explanation().unwrap().to_string();

@@ -199,7 +199,8 @@ impl Stall<'_> {
             .map(|all| {
                 let mut step = self.response_step(all[0]);
                 if let [_, .., last] = all[..] {
-                    step.text += &format!(", {} times until {}", all.len(), last.answered);
+                    step.text =
+                        format!("{}, {} times until {}", step.text, all.len(), last.answered);
                 }
                 step
             })
@@ -226,13 +227,11 @@ impl Stall<'_> {
             .requests
             .iter()
             .find(|request| request.answered == end && request.response == Response::Served);
-        match served {
-            Some(request) => self.response_step(request).marked(Mark::TooLate),
-            None => {
-                let text = format!("{} still waits for {}", self.client(), self.goal());
-                client_step(end, text, None).marked(Mark::Wrong)
-            }
+        if let Some(request) = served {
+            return self.response_step(request).marked(Mark::TooLate);
         }
+        let text = format!("{} still waits for {}", self.client(), self.goal());
+        client_step(end, text, None).marked(Mark::Wrong)
     }
 
     /// Returns the cause and its fix. Groups and transactions also depend on a coordinator, whose state is not recorded.

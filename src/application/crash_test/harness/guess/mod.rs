@@ -5,6 +5,7 @@
 
 mod places;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -53,8 +54,8 @@ pub(super) fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
         .collect()
 }
 
-/// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed.
-/// Returns the first number that is still unused.
+/// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed,
+/// and those that the service fills from another input. Returns the first number that is still unused.
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     // A short id could be in any table by chance.
     let mut next_number = from_clock(harness.environment.unix_time());
@@ -69,11 +70,16 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
         return Err(CrashTestError::NoOutputFound(inputs).into());
     }
     let plan = &mut harness.plan;
-    for unused in probes
-        .iter()
-        .filter(|probe| rules.iter().all(|rule| rule.input != probe.input))
-    {
-        plan.feed.topics.remove(&unused.topic);
+    for probe in &probes {
+        let is_input = rules.iter().any(|rule| rule.input == probe.input);
+        // Records that the test writes to the output of an earlier stage would hide the losses of that stage.
+        let is_output = rules
+            .iter()
+            .flat_map(|rule| &rule.outputs)
+            .any(|side| side.topic(|name| plan.topics.contains_key(name)) == Some(&probe.topic));
+        if is_output || !is_input {
+            plan.feed.topics.remove(&probe.topic);
+        }
     }
     plan.options.rules = rules;
     plan.has_guessed_rules = true;
@@ -119,7 +125,12 @@ async fn watch_outputs(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<V
     let mut was_complete = false;
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
-        let places = find_places(harness, probes).await?;
+        let stages = find_later_stages(harness, probes).await?;
+        let mut places = find_places(harness, probes).await?;
+        let mut inputs = Vec::from_iter(probes);
+        // The last stage chooses its outputs first, because the ids of all earlier stages arrive there too.
+        inputs.sort_by_key(|probe| Reverse(stages.get(&probe.topic).map(|place| place.ids.len())));
+        places.extend(stages.into_values());
         let is_found = |id| places.iter().any(|place| place.ids.contains(id));
         let is_complete = probes.iter().flat_map(|probe| &probe.ids).all(is_found);
         if harness.activity.commits > 0 || !places.is_empty() {
@@ -127,11 +138,34 @@ async fn watch_outputs(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<V
         }
         // One more look finds the outputs that follow the first, such as an event after its row.
         if was_complete || Instant::now() >= deadline || harness.instances.exits >= MAX_EXITS {
-            let inputs = probes.iter().map(|probe| (&probe.input, &probe.ids));
+            let inputs = inputs.iter().map(|probe| (&probe.input, &probe.ids));
             return Ok(choose_rules(inputs, &places));
         }
         was_complete = is_complete;
     }
+}
+
+/// The inputs that the service fills from another input, by topic, each with the ids that it has got from there.
+async fn find_later_stages(
+    harness: &mut Harness<'_>,
+    probes: &[Probe],
+) -> Outcome<BTreeMap<String, Place>> {
+    let mut stages = BTreeMap::new();
+    for probe in probes {
+        let others = probes.iter().filter(|other| other.topic != probe.topic);
+        let ids = others.flat_map(|other| other.ids.clone()).collect();
+        let records = harness.environment.last_records(&probe.topic).await?;
+        if let Some(place) = place_in_topic(&probe.topic, &records, &ids) {
+            stages.insert(probe.topic.clone(), place);
+        }
+    }
+    // Inputs that only fill each other have no first stage, so the test must feed them itself.
+    let first_stages = probes
+        .iter()
+        .filter(|probe| !stages.contains_key(&probe.topic));
+    let first_ids = first_stages.flat_map(|probe| probe.ids.clone()).collect();
+    stages.retain(|_, place| !place.ids.is_disjoint(&first_ids));
+    Ok(stages)
 }
 
 /// Where the ids of the probes are now, outside the inputs.

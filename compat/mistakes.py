@@ -163,6 +163,17 @@ def exec_output_without_acks(binary):
         assert code == 0, data["text"]
 
 
+def fallback_that_no_rule_names(binary, variant, expected):
+    """The outage must reach a retry topic, and a topic of dead letters that only a command reads."""
+    if variant in ("retries", "ignores-retry"):
+        options = ["--expect=orders -> invoices", "--topic=retry"]
+    else:
+        consume = f"'{binary}' consume $topic --from-beginning --format '{{key}}'"
+        options = [f"--expect=orders -> exec:for topic in invoices dead; do {consume}; done", "--topic=dead"]
+    code, data = only_round(binary, "billing_dead_letters.py", variant, *options, "--only=produce-outage")
+    assert code == expected, data["text"]
+
+
 def two_stages(binary, variant, expected):
     """Without options, the test must guess a rule for each stage, and feed only the first one."""
     code, data = only_round(binary, "billing_two_stages.py", variant, "--only=kill-before-produce")
@@ -188,6 +199,9 @@ def cases(binary):
             for variant in "correct", *variants:
                 yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
         yield f"leader-kill/no-acks-once run {number}", partial(exec_output_without_acks, binary)
+        for variant, expected in ("retries", 0), ("ignores-retry", 1), ("correct", 0), ("ignores-dead-letter", 1):
+            case = partial(fallback_that_no_rule_names, binary, variant, expected)
+            yield f"unnamed-fallback/{variant} run {number}", case
         for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
             yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
         for mistake, round_name in TRANSACTION_MISTAKES.items():

@@ -70,6 +70,13 @@ fn is_named_for_dead_letters(side: &Side) -> bool {
 }
 
 impl Recording {
+    /// Like [`Self::late_output`], for advice to add the topic to a rule. If the topic only leads to a later stage of the
+    /// service, such a rule would hide the losses of that stage.
+    pub(crate) fn likely_dead_letter_topic(&self) -> Option<&str> {
+        self.late_output()
+            .filter(|topic| names_dead_letters(topic) || !self.is_consumed(topic))
+    }
+
     /// A topic that no rule reads, and to which the service has first written after a fault.
     pub(crate) fn late_output(&self) -> Option<&str> {
         let batches = &self.traffic.batches;

@@ -3,6 +3,7 @@
 commits-then-resends commits when a batch has failed, and then sends its records one by one
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
+ignores-retry        like retries, but commits an order although its write to `retry` has failed
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
 no-acks-late-commit  uses acks=0 and commits a moment later; it exits instead if a broker has failed meanwhile
@@ -11,6 +12,8 @@ no-acks-once         uses acks=0 only for its first batch
 no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
+
+The argument `retries` is no mistake: the service then writes a failed order to the topic `retry`, which it also consumes.
 """
 
 import os
@@ -25,6 +28,9 @@ DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
 DURABILITY = {"acks": 0} if sys.argv[1] in ("no-acks", "no-acks-late-commit") else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
+HAS_RETRY_TOPIC = sys.argv[1] in ("retries", "ignores-retry")
+FALLBACK_TOPIC = "retry" if HAS_RETRY_TOPIC else "dead"
+IGNORES_FAILED_FALLBACK = sys.argv[1] in ("ignores-dead-letter", "ignores-retry", "one-by-one")
 COMMIT_DELAY = 0.3
 LATE_OFFSET = 20
 
@@ -49,7 +55,7 @@ background_producer = Producer({**CLUSTER, "enable.idempotence": True}) if "unaw
 shipping_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-shipments" in sys.argv else None
 late_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-later" in sys.argv else None
 first_batch_producer = Producer({**CLUSTER, "acks": 0}) if "no-acks-once" in sys.argv else None
-consumer.subscribe(["orders"])
+consumer.subscribe(["orders", "retry"] if HAS_RETRY_TOPIC else ["orders"])
 while True:
     if orders := [message for message in consumer.consume(BATCH_SIZE, timeout=0.1) if not message.error()]:
         if late_producer is not None and orders[-1].offset() >= LATE_OFFSET:
@@ -67,7 +73,7 @@ while True:
         if "unawaited-letter" in sys.argv:
             for record in failed:
                 background_producer.produce("dead", record.value(), record.key())
-        elif send("dead", failed) and sys.argv[1] not in ("ignores-dead-letter", "one-by-one"):
+        elif send(FALLBACK_TOPIC, failed) and not IGNORES_FAILED_FALLBACK:
             sys.exit("a dead letter has failed")
         if "ignores-shipment" in sys.argv:
             send("shipments", orders)

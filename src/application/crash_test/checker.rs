@@ -11,7 +11,7 @@ use super::environment::Environment;
 use super::error::CrashTestError;
 use crate::finding::FindingKind;
 use crate::known_defects::{self, FoundDefect};
-use crate::late_output::is_changelog;
+use crate::late_output::{is_changelog, is_internal};
 use crate::outcome::Topics;
 use crate::report::ApplicationReport;
 use crate::{Recording, TopicUse, VerdictOptions};
@@ -217,10 +217,11 @@ impl Checker {
             .any(|batch| is_changelog(&batch.partition.topic))
     }
 
-    /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is the
-    /// output of a rule, or if the service also consumes it, as it does with a retry topic.
+    /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is or may
+    /// be the output of a rule, or if the service also consumes it, as it does with a retry topic.
     pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {
-        let consumed = self.consumed_topics();
+        let mut others = self.consumed_topics();
+        others.extend(self.possible_outputs_of_commands());
         self.recording
             .traffic
             .batches
@@ -228,9 +229,28 @@ impl Checker {
             .filter(|batch| batch.sent >= since)
             .map(|batch| &batch.partition)
             .filter(|partition| {
-                self.recording.is_output(partition) || consumed.contains(&*partition.topic)
+                self.recording.is_output(partition) || others.contains(&*partition.topic)
             })
             .map(|partition| &*partition.topic)
+            .collect()
+    }
+
+    /// The topics that a rule with `exec:` may read, and for whose writes the service gets acks.
+    fn possible_outputs_of_commands(&self) -> BTreeSet<&str> {
+        let traffic = &self.recording.traffic;
+        let partitions: BTreeSet<_> = traffic
+            .batches
+            .iter()
+            .filter(|batch| batch.acks != 0 && !traffic.is_manual(batch.client))
+            .map(|batch| &batch.partition)
+            .collect();
+        partitions
+            .into_iter()
+            .filter(|partition| {
+                self.recording.use_of(partition) == Some(TopicUse::MayBeReadByCommand)
+            })
+            .map(|partition| &*partition.topic)
+            .filter(|topic| !is_internal(topic))
             .collect()
     }
 
@@ -249,16 +269,22 @@ impl Checker {
             .max_by_key(|topic| batches[topic])
     }
 
-    /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them.
+    /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them. A
+    /// command stands for all topics that it may read.
     pub(super) fn alternatives_to(&self, topic: &str) -> Vec<String> {
         let batches = self.output_batches();
-        let topics_of = |rule: &Rule| -> Vec<String> {
-            rule.outputs
-                .iter()
-                .filter_map(|side| side.topic(|name| batches.contains_key(name)))
-                .map(str::to_owned)
-                .collect()
+        let topics_of_side = |side: &Side| match side {
+            Side::Command(_) => Vec::from_iter(
+                self.possible_outputs_of_commands()
+                    .into_iter()
+                    .map(str::to_owned),
+            ),
+            _ => Vec::from_iter(
+                side.topic(|name| batches.contains_key(name))
+                    .map(str::to_owned),
+            ),
         };
+        let topics_of = |rule: &Rule| Vec::from_iter(rule.outputs.iter().flat_map(topics_of_side));
         self.options
             .rules
             .iter()

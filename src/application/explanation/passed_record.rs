@@ -250,7 +250,7 @@ impl<'a> PassedRecord<'a> {
     /// A batch between the last fetch and the commit, for a topic that the service uses only after a fault.
     fn possible_dead_letter(&self) -> Option<&SentBatch> {
         let recording = self.matching.recording;
-        let topic = recording.late_output()?;
+        let topic = recording.likely_dead_letter_topic()?;
         let until_commit = *self.last_attempt.start()..=self.commit.at;
         recording.traffic.batches.iter().find(|batch| {
             *batch.partition.topic == *topic

@@ -76,7 +76,7 @@ fn lost(matching: &Matching<'_>, count: usize) -> Finding {
         return about(&format!("not found in {output}"));
     }
     let mut finding = about(&format!("lost: never written to {output}"));
-    finding.details.extend(matching.recording.late_output().map(|topic| format!(
+    finding.details.extend(matching.recording.likely_dead_letter_topic().map(|topic| format!(
         "after a fault, the service has also written to {topic}; if that is its dead-letter topic, add |{topic} to the rule"
     )));
     finding

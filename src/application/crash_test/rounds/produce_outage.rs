@@ -96,13 +96,18 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             wait_out_backoff(harness, backoff).await?;
             harness.catch_up().await?;
         }
+        let target = new_dead_letter_target(harness, &failing, &outage);
+        // An input that waits in a retry topic is also committed before its output, so both outages may be needed.
         if needs_kill {
             fail_until_reaction(harness, &failing).await?;
             kill_after_early_commit(harness).await?;
             release(harness, &failing).await?;
-            return harness.start().await.map(drop);
+            harness.start().await?;
+            if target.is_some() {
+                harness.catch_up().await?;
+            }
         }
-        match new_dead_letter_target(harness, &failing, &outage) {
+        match target {
             Some(DeadLetterTarget::Topics(topics)) => failing.dead_letters.push(topics),
             Some(DeadLetterTarget::Store) => failing.store_delay = Some(outage.length),
             None => return Ok(()),

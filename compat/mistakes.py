@@ -178,8 +178,9 @@ def two_stages(binary, variant, expected):
     """Without options, the test must guess a rule for each stage, and feed only the first one."""
     code, data = only_round(binary, "billing_two_stages.py", variant, "--only=kill-before-produce")
     assert code == expected, data["text"]
-    for line in 'feed = ["orders"]', '"orders -> priced"', '"priced -> invoices"':
-        assert code != 0 or line in data["text"], data["text"]
+    if expected == 0:
+        for line in 'feed = ["orders"]', '"orders -> priced"', '"priced -> invoices"':
+            assert line in data["text"], data["text"]
 
 
 def transaction_error(binary, mistake, round_name):

@@ -70,8 +70,8 @@ fn is_named_for_dead_letters(side: &Side) -> bool {
 }
 
 impl Recording {
-    /// Like [`Self::late_output`], for advice to add the topic to a rule. If the topic only leads to a later stage of the
-    /// service, such a rule would hide the losses of that stage.
+    /// The topic to suggest as a rule's output for dead letters. Skips a topic that the service consumes, unless its name
+    /// marks dead letters, because a rule with that topic would hide the losses of a later stage.
     pub(crate) fn likely_dead_letter_topic(&self) -> Option<&str> {
         self.late_output()
             .filter(|topic| names_dead_letters(topic) || !self.is_consumed(topic))

@@ -4,10 +4,9 @@
 //! A service that writes such an output after a kill has shown that it stores its inputs, so it is exempt, too.
 //! So is an input that a stream processor may have kept in its changelog.
 
-use std::ops::Range;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::Partition;
+use chronik_supervisor::traffic::{Partition, SentBatch};
 use chronik_supervisor::{Fault, ServiceFault};
 
 use super::matching::{Matching, Occurrence};
@@ -35,7 +34,11 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
                 .min_by_key(|batch| batch.ended)?;
             let is_early =
                 commit.at <= acked.ended && !is_kept_as_state(matching, inputs[0], commit.at);
-            is_early.then_some((inputs[0], commit.at..acked.sent))
+            is_early.then_some(EarlyInput {
+                input: inputs[0],
+                committed: commit.at,
+                output_sent: acked.sent,
+            })
         })
         .collect();
     let stores_inputs = times
@@ -43,21 +46,38 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
         .faults
         .iter()
         .filter(|period| period.fault == Fault::Application(ServiceFault::Kill))
-        .any(|kill| early.iter().any(|(_, gap)| gap.contains(&kill.began)));
-    let passed_on = |(input, gap): &(Occurrence<'_>, Range<Duration>)| {
-        let fetch = times.fetches(*input).next()?;
-        matching.write_to_next_stage(&(fetch.at..=gap.start))
-    };
-    let first = early.first().filter(|_| !stores_inputs)?;
-    let first = early
+        .any(|kill| {
+            early
+                .iter()
+                .any(|input| (input.committed..input.output_sent).contains(&kill.began))
+        });
+    if stores_inputs {
+        return None;
+    }
+    let example = early
         .iter()
-        .find(|early| passed_on(early).is_none())
-        .unwrap_or(first);
+        .find(|input| input.passed_on(matching).is_none())
+        .or(early.first())?;
     Some(RuleProblem::EarlyCommit {
         inputs: early.len(),
-        first: first.0,
-        passed_on: passed_on(first),
+        first: example.input,
+        passed_on: example.passed_on(matching),
     })
+}
+
+/// An input that was committed before its first output was acked.
+struct EarlyInput<'a> {
+    input: Occurrence<'a>,
+    committed: Duration,
+    output_sent: Duration,
+}
+
+impl<'a> EarlyInput<'a> {
+    /// A write that may have passed the input to a later stage of the service before the commit.
+    fn passed_on(&self, matching: &Matching<'a>) -> Option<&'a SentBatch> {
+        let fetch = matching.times.fetches_by_service(self.input).next()?;
+        matching.write_to_next_stage(&(fetch.at..=self.committed))
+    }
 }
 
 /// Whether a write to a repartition topic, or to the input's partition of a changelog, was sent after the fetch of `input`

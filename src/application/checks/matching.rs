@@ -227,7 +227,7 @@ impl<'a> Matching<'a> {
             .filter_map(|(id, inputs)| Some((&inputs[..], &self.outputs.committed.get(id)?[..])))
     }
 
-    /// A batch that was acknowledged in `period`, for a topic that the service consumes and the rule does not name. The
+    /// A batch that was sent and acknowledged in `period`, for a topic that the service consumes and the rule does not name. The
     /// recording cannot tell whether an input went on to a later stage of the service in that batch.
     pub(crate) fn write_to_next_stage(
         &self,
@@ -238,7 +238,9 @@ impl<'a> Matching<'a> {
         let mut seen = HashSet::new();
         recording.traffic.batches.iter().find(|batch| {
             batch.acked_offset().is_some()
+                && period.contains(&batch.sent)
                 && period.contains(&batch.ended)
+                && !recording.traffic.is_manual(batch.client)
                 && seen.insert(&batch.partition.topic)
                 && !recording.sides(&batch.partition).iter().any(is_named)
                 && recording.is_consumed(&batch.partition.topic)

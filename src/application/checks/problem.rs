@@ -45,8 +45,8 @@ pub(crate) enum RuleProblem<'a> {
     EarlyCommit {
         inputs: usize,
         first: Occurrence<'a>,
-        /// A write that may have passed `first` on to a later stage before its commit. `None` unless each of the inputs
-        /// has such a write.
+        /// A write that may have passed `first` to a later stage. `None` if any of the inputs has no such write; `first` is
+        /// then that input.
         passed_on: Option<&'a SentBatch>,
     },
     Undecided(Doubt),

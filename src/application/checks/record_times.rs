@@ -69,6 +69,15 @@ impl<'a> RecordTimes<'a> {
         })
     }
 
+    /// Like [`Self::fetches`], without those of a person or a test that looks at the topic with `consume`.
+    pub(crate) fn fetches_by_service(
+        &self,
+        record: Occurrence<'_>,
+    ) -> impl Iterator<Item = &'a FetchedRange> {
+        self.fetches(record)
+            .filter(|fetch| !self.traffic.is_manual(fetch.client))
+    }
+
     /// Returns the acked produce batch whose offsets include `record`. `None` if no such batch was recorded.
     pub(crate) fn acked_batch(&self, record: Occurrence<'a>) -> Option<&'a SentBatch> {
         let partition = record.partition?;

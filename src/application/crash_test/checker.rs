@@ -220,8 +220,8 @@ impl Checker {
     /// The topics to which the service has sent a batch since this time of the recording. A topic counts if it is or may
     /// be the output of a rule, or if the service also consumes it, as it does with a retry topic.
     pub(super) fn outputs_since(&self, since: Duration) -> BTreeSet<&str> {
-        let mut others = self.consumed_topics();
-        others.extend(self.possible_outputs_of_commands());
+        let mut possible_outputs = self.consumed_topics();
+        possible_outputs.extend(self.possible_outputs_of_commands());
         self.recording
             .traffic
             .batches
@@ -229,7 +229,7 @@ impl Checker {
             .filter(|batch| batch.sent >= since)
             .map(|batch| &batch.partition)
             .filter(|partition| {
-                self.recording.is_output(partition) || others.contains(&*partition.topic)
+                self.recording.is_output(partition) || possible_outputs.contains(&*partition.topic)
             })
             .map(|partition| &*partition.topic)
             .collect()
@@ -269,8 +269,8 @@ impl Checker {
             .max_by_key(|topic| batches[topic])
     }
 
-    /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them. A
-    /// command stands for all topics that it may read.
+    /// The other topics that the rules join to the output `topic` with `|`, as far as the service has written to them. An
+    /// `exec:` output counts as every topic that the command may read.
     pub(super) fn alternatives_to(&self, topic: &str) -> Vec<String> {
         let batches = self.output_batches();
         let topics_of_side = |side: &Side| match side {

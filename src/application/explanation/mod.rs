@@ -176,10 +176,10 @@ fn redelivered_first<'a>(
     matching: &Matching<'a>,
     pairs: &'a [[Occurrence<'a>; 2]],
 ) -> impl Iterator<Item = &'a [Occurrence<'a>; 2]> + use<'a> {
-    let first = pairs.iter().take(MAX_CANDIDATES).position(|outputs| {
-        let input = matching.inputs.committed[&outputs[0].id][0];
-        wrong_output::fetches_by_service(matching, input).len() > 1
-    });
+    let first = pairs
+        .iter()
+        .take(MAX_CANDIDATES)
+        .position(|outputs| wrong_output::fetches_before_duplicate(matching, *outputs).len() > 1);
     let (earlier, rest) = pairs.split_at(first.unwrap_or(0));
     rest.iter().chain(earlier)
 }

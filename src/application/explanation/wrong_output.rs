@@ -25,11 +25,7 @@ pub(super) fn explain_duplicate<'a>(
     outputs: [Occurrence<'a>; 2],
 ) -> Analysis<'a> {
     let input = matching.inputs.committed[&outputs[0].id][0];
-    let mut fetches = fetches_by_service(matching, input);
-    // A fetch after the repeated write has not caused it.
-    if let Some(last) = matching.times.acked_batch(outputs[1]) {
-        fetches.retain(|fetch| fetch.at <= last.ended);
-    }
+    let fetches = fetches_before_duplicate(matching, outputs);
     let since = fetches
         .first()
         .map_or(matching.topics.settled_at, |fetch| fetch.at);
@@ -59,15 +55,17 @@ pub(super) fn explain_duplicate<'a>(
     }
 }
 
-/// The fetches of `input`, without those of a person or a test that looks at the topic with `consume`.
-pub(super) fn fetches_by_service<'a>(
+/// The service's fetches of the input of these outputs. A fetch after the repeated write has not caused it, and is left out.
+pub(super) fn fetches_before_duplicate<'a>(
     matching: &Matching<'a>,
-    input: Occurrence<'_>,
+    outputs: [Occurrence<'a>; 2],
 ) -> Vec<&'a FetchedRange> {
-    let times = &matching.times;
-    times
-        .fetches(input)
-        .filter(|fetch| !times.traffic.is_manual(fetch.client))
+    let input = matching.inputs.committed[&outputs[0].id][0];
+    let repeated = matching.times.acked_batch(outputs[1]);
+    matching
+        .times
+        .fetches_by_service(input)
+        .filter(|fetch| repeated.is_none_or(|batch| fetch.at <= batch.sent))
         .collect()
 }
 

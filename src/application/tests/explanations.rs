@@ -254,6 +254,28 @@ fn a_commit_while_the_producer_still_retries_is_too_early_and_the_kill_is_a_step
 }
 
 #[test]
+fn the_topic_of_a_later_stage_is_not_suggested_for_dead_letters() {
+    let is_suggested = |topic: &'static str| {
+        let run = half_done()
+            .after(1)
+            .fault(APP_KILL)
+            .after(1)
+            .fetched(0, 0)
+            .with(|run| run.traffic.fetches.last_mut().unwrap().partition.topic = topic.into())
+            .acked("")
+            .last(|batch| batch.partition.topic = topic.into());
+        let report = run.committed(2).report();
+        let hint = format!("add |{topic}");
+        report.findings[0]
+            .details
+            .iter()
+            .any(|detail| detail.contains(&hint))
+    };
+    assert!(is_suggested("in-dlt"));
+    assert!(!is_suggested("middle"));
+}
+
+#[test]
 fn a_fetch_after_the_repeated_write_is_not_its_cause() {
     let repeated = || fetched_two("in => out").acked("aba").committed(2);
     assert_eq!(

@@ -97,7 +97,7 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             harness.catch_up().await?;
         }
         let target = new_dead_letter_target(harness, &failing, &outage);
-        // An input that waits in a retry topic is also committed before its output, so both outages may be needed.
+        // A service with a retry topic commits before its output, so it needs both the kill and an outage of that topic.
         if needs_kill {
             fail_until_reaction(harness, &failing).await?;
             kill_after_early_commit(harness).await?;
@@ -262,9 +262,10 @@ async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Dur
             return Ok(());
         }
         if traffic.now > deadline {
-            return Err(RoundEnd::missed(
-                "the service wrote a dead letter in one outage, but none in the next",
-            ));
+            return Err(RoundEnd::missed(format!(
+                "the service wrote to {} in one outage, but not in the next",
+                topics.join(" or ")
+            )));
         }
     }
 }

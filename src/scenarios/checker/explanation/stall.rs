@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::time::Duration;
 
 use chronik_client::ErrorCode;
 use chronik_model::NodeId;
@@ -10,9 +11,13 @@ use chronik_report::{Explanation, Mark, Step};
 
 use super::{MAX_OF_KIND, add_faults_and_leaders, client_step, leader_changes};
 use crate::history::{
-    ClientSpan, CommitOutcome, History, LoadClient, Micros, ReadAnswer, Records, TopicPartition,
+    ClientSpan, CommitOutcome, History, LoadClient, Micros, ReadAnswer, RecordedFault, Records,
+    TopicPartition,
 };
 use crate::metrics::{Gap, stops_node};
+
+/// After a longer pause between two requests, the client itself may have caused the wait.
+const MAX_RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 const ELECTION_FIX: &str = "When a leader fails, another in-sync replica must take over in time. The logs of the other nodes \
     show when they noticed the failure, and what delayed the election.";
@@ -61,7 +66,7 @@ pub(in crate::checker) fn explain_stall(
         during,
         requests,
     };
-    // The time in which the scenario allowed a stall, such as without a majority, is no fault of a node.
+    // No node is blamed if the scenario allowed a part of the wait, for example while there was no majority.
     let is_partly_allowed = gap.length < gap.during.end.since(gap.during.start);
     let (cause, fix) = stall.cause().filter(|_| !is_partly_allowed).unzip();
     Explanation {
@@ -182,25 +187,35 @@ impl Stall<'_> {
         steps
     }
 
-    /// One step for all requests that got the same response from the same node. Keeps those that went on longest.
+    /// Groups the requests by node and response, and returns a step for each of the longest groups.
     fn response_steps(&self) -> Vec<Step> {
-        let mut alike = BTreeMap::<_, Vec<&Request>>::new();
+        let mut by_response = BTreeMap::<_, Vec<&Request>>::new();
         for request in &self.requests {
             if request.response != Response::Served {
                 let key = (request.node, request.response);
-                alike.entry(key).or_default().push(request);
+                by_response.entry(key).or_default().push(request);
             }
         }
-        let mut series: Vec<_> = alike.into_values().collect();
-        series.sort_by_key(|all| Reverse(all[all.len() - 1].answered.since(all[0].sent)));
+        let mut series: Vec<_> = by_response.into_values().collect();
+        series.sort_by_key(|requests| {
+            Reverse(
+                requests[requests.len() - 1]
+                    .answered
+                    .since(requests[0].sent),
+            )
+        });
         series
             .iter()
             .take(MAX_OF_KIND)
-            .map(|all| {
-                let mut step = self.response_step(all[0]);
-                if let [_, .., last] = all[..] {
-                    step.text =
-                        format!("{}, {} times until {}", step.text, all.len(), last.answered);
+            .map(|requests| {
+                let mut step = self.response_step(requests[0]);
+                if let [_, .., last] = requests[..] {
+                    step.text = format!(
+                        "{}, {} times until {}",
+                        step.text,
+                        requests.len(),
+                        last.answered
+                    );
                 }
                 step
             })
@@ -270,24 +285,28 @@ impl Stall<'_> {
         })
     }
 
-    /// For most of the wait, the client sent all its requests to the leader, and no fault affected that node.
+    /// For most of the wait, the client kept sending requests to the leader, and no fault lasted but the stop of the old one.
     fn late_leader(&self) -> Option<String> {
         let change = leader_changes(self.history, self.span.partition)
             .take_while(|change| change.at <= self.during.end)
             .last()?;
         let leader = change.leader;
-        let first = self
-            .requests
-            .iter()
-            .rev()
-            .take_while(|request| request.node == leader)
-            .last()?;
-        let from = first.sent.max(change.at);
         let to = self.requests.last()?.answered;
-        let has_fault = self.history.faults.iter().any(|fault| {
-            let is_on_links = !fault.began.edges.is_empty();
-            fault.overlaps(from, to) && (is_on_links || fault.began.nodes.contains(&leader))
-        });
+        let mut first_sent = to;
+        for request in self.requests.iter().rev() {
+            if request.node != leader || first_sent.since(request.answered) > MAX_RETRY_PAUSE {
+                break;
+            }
+            first_sent = first_sent.min(request.sent);
+        }
+        let from = first_sent.max(change.at);
+        let has_caused_election = |fault: &RecordedFault| {
+            let stops_other = |node: &NodeId| *node != leader && stops_node(fault, *node);
+            fault.began.at <= change.at
+                && matches!(&fault.began.nodes[..], [node] if stops_other(node))
+        };
+        let mut faults = self.history.faults.iter();
+        let has_fault = faults.any(|fault| fault.overlaps(from, to) && !has_caused_election(fault));
         let seconds = self.seconds_if_decisive(from..to).filter(|_| !has_fault)?;
         Some(format!(
             "{leader} was the leader, but did not serve {} for {seconds:.1} s.",

@@ -85,8 +85,9 @@ fn the_progress_check_fails_on_a_long_period_without_acks_anywhere_in_the_run() 
     }
 }
 
-/// node-1 is killed at 110. Its producer gets the next ack from node-2 at 3,100, which is named as leader at `elected`.
-fn failover(elected: u64) -> HistoryBuilder {
+/// node-1 is killed at 110. Metadata names node-2 as leader at `elected`. node-2 refuses a batch each `retry_interval`, and acks
+/// it at 3,100.
+fn failover(elected: u64, retry_interval: usize) -> HistoryBuilder {
     let leader = |node, epoch, at| {
         Event::Metadata(MetadataSeen {
             at: ms(at),
@@ -101,12 +102,11 @@ fn failover(elected: u64) -> HistoryBuilder {
         .event(leader(1, 1, 0))
         .event(fault(0, FaultKind::Kill, 1, ms(110)))
         .send(plain(1, ms(120).0, lost()))
-        .event(leader(2, 2, elected))
-        .send(to_successor(
-            elected + 10,
-            ProduceOutcome::Failed { code: 6 },
-        ))
-        .send(to_successor(3_050, ProduceOutcome::Failed { code: 6 }))
+        .event(leader(2, 2, elected));
+    let history = (elected + 10..3_100)
+        .step_by(retry_interval)
+        .map(|at| to_successor(at, ProduceOutcome::Failed { code: 6 }))
+        .fold(history, HistoryBuilder::send)
         .send(to_successor(3_100, ProduceOutcome::Ok { base: 1 }));
     ran(history, PRODUCER, 3_100)
 }
@@ -115,8 +115,13 @@ fn failover(elected: u64) -> HistoryBuilder {
 fn the_explanations_of_stalls_match_their_snapshot() {
     let behind = acks(&[100, 200]).read(0, ms(150).0, &[(0, 0)]);
     let histories = [
-        ("a late leader", failover(200)),
-        ("a late election", failover(3_000)),
+        ("a late leader", failover(200, 100)),
+        ("a late election", failover(3_000, 100)),
+        ("a client that pauses", failover(200, 2_800)),
+        (
+            "a further fault",
+            failover(200, 100).event(fault(1, FaultKind::Client, 3, ms(300))),
+        ),
         ("no known leader", ran(behind, CONSUMER, 3_000)),
     ];
     let texts = histories

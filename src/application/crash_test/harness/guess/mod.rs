@@ -20,7 +20,7 @@ use crate::crash_test::feed::{Feed, Input, likely_id_field};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_EXITS, MOMENT};
 use crate::crash_test::{CrashTestPlan, PARTITIONS};
-use crate::late_output::is_internal;
+use crate::late_output::{is_internal, names_dead_letters};
 use crate::outcome::id_of;
 use crate::report::servers::toml_list;
 
@@ -151,7 +151,10 @@ async fn find_later_stages(
     probes: &[Probe],
 ) -> Outcome<BTreeMap<String, Place>> {
     let mut stages = BTreeMap::new();
-    for probe in probes {
+    for probe in probes
+        .iter()
+        .filter(|probe| !names_dead_letters(&probe.topic))
+    {
         let others = probes.iter().filter(|other| other.topic != probe.topic);
         let ids = others.flat_map(|other| other.ids.clone()).collect();
         let records = harness.environment.last_records(&probe.topic).await?;
@@ -159,7 +162,7 @@ async fn find_later_stages(
             stages.insert(probe.topic.clone(), place);
         }
     }
-    // Inputs that only fill each other have no first stage, so the test must feed them itself.
+    // Topics in a cycle have no first stage, so they stay in the feed.
     let first_stages = probes
         .iter()
         .filter(|probe| !stages.contains_key(&probe.topic));

@@ -27,6 +27,12 @@ DEAD_LETTER_MISTAKES = {
     "batch-too-large": ["commits-then-resends", "ignores-dead-letter"],
     "leader-kill": ["no-acks", "no-acks-late-commit", "no-acks-later", "no-acks-shipments"],
 }
+# Correct variants of billing_dead_letters.py, each with its twin that ignores a failed write to the last topic.
+FALLBACK_MISTAKES = {
+    "retries": "ignores-retry",
+    "retries-once": "ignores-last-letter",
+    "correct": "ignores-dead-letter",
+}
 # The variants of billing_transaction_errors.py, each with the round that finds it.
 TRANSACTION_MISTAKES = {
     "assumes-abort": "end-txn-outage",
@@ -163,10 +169,12 @@ def exec_output_without_acks(binary):
         assert code == 0, data["text"]
 
 
-def fallback_that_no_rule_names(binary, variant, expected):
-    """The outage must reach a retry topic, and a topic of dead letters that only a command reads."""
+def fallback(binary, variant, expected):
+    """The outage must reach a retry topic, and dead letters that follow a retry or that only a command reads."""
     if variant in ("retries", "ignores-retry"):
         options = ["--expect=orders -> invoices", "--topic=retry"]
+    elif variant in ("retries-once", "ignores-last-letter"):
+        options = ["--expect=orders -> invoices|dead", "--topic=retry"]
     else:
         consume = f"'{binary}' consume $topic --from-beginning --format '{{key}}'"
         options = [f"--expect=orders -> exec:for topic in invoices dead; do {consume}; done", "--topic=dead"]
@@ -200,9 +208,9 @@ def cases(binary):
             for variant in "correct", *variants:
                 yield f"{round_name}/{variant} run {number}", partial(dead_letters, binary, variant, round_name)
         yield f"leader-kill/no-acks-once run {number}", partial(exec_output_without_acks, binary)
-        for variant, expected in ("retries", 0), ("ignores-retry", 1), ("correct", 0), ("ignores-dead-letter", 1):
-            case = partial(fallback_that_no_rule_names, binary, variant, expected)
-            yield f"unnamed-fallback/{variant} run {number}", case
+        for correct, mistake in FALLBACK_MISTAKES.items():
+            for variant, expected in (correct, 0), (mistake, 1):
+                yield f"fallback/{variant} run {number}", partial(fallback, binary, variant, expected)
         for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
             yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
         for mistake, round_name in TRANSACTION_MISTAKES.items():

@@ -70,15 +70,20 @@ fn is_named_for_dead_letters(side: &Side) -> bool {
 }
 
 impl Recording {
-    /// The topic to suggest as a rule's output for dead letters. Skips a topic that the service consumes, unless its name
-    /// marks dead letters, because a rule with that topic would hide the losses of a later stage.
+    /// The topic to suggest as a rule's output for dead letters. Skips a retry topic and the topic of a later stage, because a
+    /// rule with such a topic would hide the records that the service loses after it has read them from there.
     pub(crate) fn likely_dead_letter_topic(&self) -> Option<&str> {
-        self.late_output()
-            .filter(|topic| names_dead_letters(topic) || !self.is_consumed(topic))
+        self.late_output_with(|topic| {
+            !self.is_consumed(topic) || (names_dead_letters(topic) && !has_word(topic, &["retry"]))
+        })
     }
 
     /// A topic that no rule reads, and to which the service has first written after a fault.
     pub(crate) fn late_output(&self) -> Option<&str> {
+        self.late_output_with(|_| true)
+    }
+
+    fn late_output_with(&self, counts: impl Fn(&str) -> bool) -> Option<&str> {
         let batches = &self.traffic.batches;
         let first_fetch = self
             .traffic
@@ -101,6 +106,6 @@ impl Recording {
             .iter()
             .filter(|batch| !self.is_output(&batch.partition))
             .map(|batch| &*batch.partition.topic)
-            .find(|topic| !is_internal(topic) && !is_regular(topic))
+            .find(|topic| !is_internal(topic) && !is_regular(topic) && counts(topic))
     }
 }

@@ -3,6 +3,7 @@
 commits-then-resends commits when a batch has failed, and then sends its records one by one
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
+ignores-last-letter  like retries-once, but commits an order although its dead letter has failed
 ignores-retry        like retries, but commits an order although its write to `retry` has failed
 ignores-shipment     also writes a shipment for each order, and commits although that has failed
 no-acks              uses acks=0
@@ -14,6 +15,7 @@ one-by-one           like ignores-dead-letter, but so slow that the first outage
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 
 The argument `retries` is no mistake: the service then writes a failed order to the topic `retry`, which it also consumes.
+With `retries-once`, an order that fails again becomes a dead letter.
 """
 
 import os
@@ -28,7 +30,8 @@ DELIVERY_TIMEOUT_MS = 300_000 if "ignores-flush" in sys.argv else 5000
 FLUSH_TIMEOUT = 3 if "ignores-flush" in sys.argv else -1
 DURABILITY = {"acks": 0} if sys.argv[1] in ("no-acks", "no-acks-late-commit") else {"enable.idempotence": True}
 BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
-HAS_RETRY_TOPIC = sys.argv[1] in ("retries", "ignores-retry")
+RETRIES_ONCE = sys.argv[1] in ("retries-once", "ignores-last-letter")
+HAS_RETRY_TOPIC = RETRIES_ONCE or sys.argv[1] in ("retries", "ignores-retry")
 FALLBACK_TOPIC = "retry" if HAS_RETRY_TOPIC else "dead"
 IGNORES_FAILED_FALLBACK = sys.argv[1] in ("ignores-dead-letter", "ignores-retry", "one-by-one")
 COMMIT_DELAY = 0.3
@@ -70,6 +73,11 @@ while True:
         if "commits-then-resends" in sys.argv and failed:
             consumer.commit(asynchronous=False)
             failed = [record for record in failed if send("invoices", [record])]
+        if RETRIES_ONCE:
+            retried = {order.key() for order in orders if order.topic() == "retry"}
+            if send("dead", [record for record in failed if record.key() in retried]) and "retries-once" in sys.argv:
+                sys.exit("a dead letter has failed")
+            failed = [record for record in failed if record.key() not in retried]
         if "unawaited-letter" in sys.argv:
             for record in failed:
                 background_producer.produce("dead", record.value(), record.key())

@@ -235,13 +235,19 @@ impl Checker {
             .collect()
     }
 
-    /// The topics that a rule with `exec:` may read, and for whose writes the service gets acks.
+    /// The topics that a rule with `exec:` may read, and for whose writes the service gets acks. A write from before its
+    /// first input is no output.
     fn possible_outputs_of_commands(&self) -> BTreeSet<&str> {
         let traffic = &self.recording.traffic;
+        let first_input = traffic
+            .fetches
+            .iter()
+            .find(|fetch| fetch.records > 0 && !traffic.is_manual(fetch.client));
         let partitions: BTreeSet<_> = traffic
             .batches
             .iter()
             .filter(|batch| batch.acks != 0 && !traffic.is_manual(batch.client))
+            .filter(|batch| first_input.is_none_or(|fetch| fetch.at <= batch.sent))
             .map(|batch| &batch.partition)
             .collect();
         partitions

@@ -273,6 +273,7 @@ fn the_topic_of_a_later_stage_is_not_suggested_for_dead_letters() {
     };
     assert!(is_suggested("in-dlt"));
     assert!(!is_suggested("middle"));
+    assert!(!is_suggested("in-retry"));
 }
 
 #[test]

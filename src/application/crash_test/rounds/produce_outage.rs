@@ -2,11 +2,13 @@
 //!
 //! Three reactions get a further outage. If the service has written dead letters, to a topic or to a dependency, the writes
 //! of those fail too. If it has committed inputs whose outputs were still failing, it is killed at that point. If it has
-//! gone on to other records and then exited, the outage hits only one input, because the restart repairs a skipped one.
+//! gone on to other records and then exited or rejoined its group, the outage hits only one input, because the service reads
+//! a skipped input again in those cases.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{SentBatch, Traffic};
+use chronik_supervisor::traffic::{IncidentKind, SentBatch, Traffic};
 use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_acked_output;
@@ -19,6 +21,7 @@ use crate::crash_test::error::{Outcome, RoundEnd};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
+use crate::late_output::is_internal;
 
 const STEP: FaultApi = FaultApi::Produce;
 
@@ -43,6 +46,7 @@ fn outage_bounds(harness: &Harness<'_>) -> OutageBounds {
 }
 
 /// The writes that fail.
+#[derive(Clone)]
 struct FailingWrites<'a> {
     /// `None` means any topic.
     output: Option<&'a str>,
@@ -60,59 +64,101 @@ struct EndedOutage {
     length: Duration,
     has_all_outputs: bool,
     has_used_dependency: bool,
+    has_committed_early: bool,
 }
 
 enum DeadLetterTarget {
     Topics(Vec<String>),
-    Store,
+    /// The service wrote its first dead letter within `delay`.
+    Store {
+        delay: Duration,
+    },
+}
+
+impl FailingWrites<'_> {
+    /// The outages that also fail `target`. Each of several topics also gets an outage of its own, because a service that
+    /// blocks at the first topic never reaches its error path for the second.
+    fn extended_by(&self, target: DeadLetterTarget) -> Vec<Self> {
+        let with_topics = |topics: &[String]| Self {
+            dead_letters: [&self.dead_letters[..], &[topics.to_vec()]].concat(),
+            ..self.clone()
+        };
+        match target {
+            DeadLetterTarget::Topics(topics) => {
+                let mut outages = vec![with_topics(&topics)];
+                if topics.len() > 1 {
+                    outages.extend(topics.chunks(1).map(with_topics));
+                }
+                outages
+            }
+            DeadLetterTarget::Store { delay } => vec![Self {
+                store_delay: Some(delay),
+                ..self.clone()
+            }],
+        }
+    }
 }
 
 async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
-    let mut failing = FailingWrites {
+    let mut pending = vec![FailingWrites {
         output,
         dead_letters: Vec::new(),
         store_delay: None,
-    };
-    loop {
-        let began = harness.environment().traffic().await?.now;
-        let messages = harness.dependency_messages();
-        let exits = harness.instances().exits;
-        let backoff = fail_until_reaction(harness, &failing).await?;
-        let traffic = harness.environment().traffic().await?;
-        let may_have_skipped = harness.instances().exits > exits && has_gone_on(&traffic, began);
-        let outage = EndedOutage {
-            began,
-            length: traffic.now.saturating_sub(began),
-            has_all_outputs: harness.has_all_outputs().await?,
-            has_used_dependency: harness.dependency_messages() > messages,
-        };
-        let needs_kill = has_committed_early(harness).await?;
-        // The service must first recover by itself, because a restart would hide a stall.
-        heal(harness, &failing, backoff).await?;
-
-        if may_have_skipped {
-            let backoff = fail_one_input(harness, output).await?;
-            harness.release_all().await?;
-            wait_out_backoff(harness, backoff).await?;
-            harness.catch_up().await?;
+    }];
+    let mut known_topics = BTreeSet::new();
+    while let Some(failing) = pending.pop() {
+        let outage = run_outage(harness, &failing).await?;
+        if let Some(target) = new_dead_letter_target(harness, &failing, &outage, &known_topics) {
+            if let DeadLetterTarget::Topics(topics) = &target {
+                known_topics.extend(topics.iter().cloned());
+            }
+            pending.extend(failing.extended_by(target));
         }
-        let target = new_dead_letter_target(harness, &failing, &outage);
-        // A service with a retry topic commits before its output, so it needs both the kill and an outage of that topic.
-        if needs_kill {
+        if outage.has_committed_early {
             fail_until_reaction(harness, &failing).await?;
             kill_after_early_commit(harness).await?;
             release(harness, &failing).await?;
             harness.start().await?;
-            if target.is_some() {
+            // A service with a retry topic commits before its output, and also needs an outage of that topic.
+            if !pending.is_empty() {
                 harness.catch_up().await?;
             }
         }
-        match target {
-            Some(DeadLetterTarget::Topics(topics)) => failing.dead_letters.push(topics),
-            Some(DeadLetterTarget::Store) => failing.store_delay = Some(outage.length),
-            None => return Ok(()),
-        }
     }
+    Ok(())
+}
+
+/// Returns when the service has caught up after the outage.
+async fn run_outage(
+    harness: &mut Harness<'_>,
+    failing: &FailingWrites<'_>,
+) -> Outcome<EndedOutage> {
+    let began = harness.environment().traffic().await?.now;
+    let messages = harness.dependency_messages();
+    let exits = harness.instances().exits;
+    let backoff = fail_until_reaction(harness, failing).await?;
+    let traffic = harness.environment().traffic().await?;
+    let has_exited = harness.instances().exits > exits;
+    let outage = EndedOutage {
+        began,
+        length: traffic.now.saturating_sub(began),
+        has_all_outputs: harness.has_all_outputs().await?,
+        has_used_dependency: harness.dependency_messages() > messages,
+        has_committed_early: has_committed_early(harness).await?,
+    };
+    // The service must first recover by itself, because a restart would hide a stall.
+    heal(harness, failing, backoff).await?;
+
+    let mut incidents = harness.checker().recording.traffic.incidents.iter();
+    let has_rejoined = incidents
+        .any(|incident| incident.at >= began && matches!(incident.kind, IncidentKind::Rebalance));
+    if (has_exited || has_rejoined) && has_gone_on(&traffic, began) {
+        let backoff = fail_one_input(harness, failing).await?;
+        harness.release_all().await?;
+        wait_out_backoff(harness, backoff).await?;
+        harness.catch_up().await?;
+    }
+    Ok(outage)
 }
 
 /// Whether the service has sent a new record after its first write had failed. `since` is the start of the outage.
@@ -130,9 +176,13 @@ fn has_gone_on(traffic: &Traffic, since: Duration) -> bool {
 }
 
 /// Like [`fail_until_reaction`], but a service that exits after several failed records stays below its limit.
-async fn fail_one_input(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome<Duration> {
+async fn fail_one_input(
+    harness: &mut Harness<'_>,
+    failing: &FailingWrites<'_>,
+) -> Outcome<Duration> {
     let before = failures(harness);
-    fail_topic(harness, output).await?;
+    let began = harness.environment().traffic().await?.now;
+    fail_topics(harness, failing).await?;
     let has_failed = |harness: &Harness<'_>| failures(harness) > before;
     for sample in 0..harness.feed_state().sample_count() {
         harness.feed(Input::Sample(sample))?;
@@ -144,45 +194,63 @@ async fn fail_one_input(harness: &mut Harness<'_>, output: Option<&str>) -> Outc
             wait_for_step(harness, STEP, Load::Idle, has_failed).await?
         };
         if has_hit {
+            if let Some(newest_topics) = failing.dead_letters.last() {
+                // One input need not cause a dead letter, so the outage goes on without one too.
+                wait_for_batch(harness, newest_topics, began).await?;
+            }
             return wait_for_reaction(harness, outage_bounds(harness), failures, before).await;
         }
     }
     Err(missed(STEP))
 }
 
-/// Where the service wrote its dead letters during `outage`; `None` if it wrote none, or if those writes fail already.
+/// Where the service wrote its dead letters during `outage`; `None` if it wrote none, or only to `known_topics`.
 fn new_dead_letter_target(
     harness: &Harness<'_>,
     failing: &FailingWrites<'_>,
     outage: &EndedOutage,
+    known_topics: &BTreeSet<String>,
 ) -> Option<DeadLetterTarget> {
     let output = failing.output?;
     if !harness.has_regular_step(STEP) || failing.store_delay.is_some() {
         return None;
     }
     let checker = harness.checker();
-    let failed = failing.dead_letters.concat();
     let alternatives = checker.alternatives_to(output);
-    let consumed = checker.consumed_topics();
     let is_dead_letter_topic = |topic: &String| {
         if harness.profile().is_regular_output(topic) {
             // It has taken dead letters only if every input got an output during the outage.
             alternatives.contains(topic) && outage.has_all_outputs
         } else {
-            alternatives.contains(topic) || consumed.contains(topic.as_str())
+            // The service may not have committed a record of its retry topic yet.
+            let is_fetched = harness
+                .activity()
+                .newest_readers
+                .contains_key(topic.as_str());
+            alternatives.contains(topic) || (is_fetched && !is_internal(topic))
         }
     };
-    let topics: Vec<String> = checker
-        .outputs_since(outage.began)
+    let traffic = &checker.recording.traffic;
+    let written: BTreeSet<&str> = traffic
+        .batches
+        .iter()
+        .filter(|batch| batch.sent >= outage.began && !traffic.is_manual(batch.client))
+        .map(|batch| &*batch.partition.topic)
+        .collect();
+    let topics: Vec<String> = written
         .into_iter()
         .map(str::to_owned)
-        .filter(|topic| topic != output && !failed.contains(topic) && is_dead_letter_topic(topic))
+        .filter(|topic| {
+            topic != output && !known_topics.contains(topic) && is_dead_letter_topic(topic)
+        })
         .collect();
     if !topics.is_empty() {
         return Some(DeadLetterTarget::Topics(topics));
     }
     let has_used_store = outage.has_used_dependency && checker.has_store_as_alternative_to(output);
-    has_used_store.then_some(DeadLetterTarget::Store)
+    has_used_store.then_some(DeadLetterTarget::Store {
+        delay: outage.length,
+    })
 }
 
 /// Leaves the faults in place. Returns how long the service may still sleep before its next attempt.
@@ -192,14 +260,16 @@ async fn fail_until_reaction(
 ) -> Outcome<Duration> {
     let before = failures(harness);
     let began = harness.environment().traffic().await?.now;
-    let outage = fail_topic(harness, failing.output).await?;
-    for topic in failing.dead_letters.iter().flatten() {
-        fail_topic(harness, Some(topic)).await?;
-    }
+    let outage = fail_topics(harness, failing).await?;
     if let Some(newest_topics) = failing.dead_letters.last() {
         // The outage is timed from the first dead letter, so that dead letters also fail for the full `--outage`.
         feed_each_partition_and_sample(harness)?;
-        wait_for_batch(harness, newest_topics, began).await?;
+        if !wait_for_batch(harness, newest_topics, began).await? {
+            return Err(RoundEnd::missed(format!(
+                "the service wrote to {} in one outage, but not in the next",
+                newest_topics.join(" or ")
+            )));
+        }
     } else {
         feed_until_failure(harness, outage, before).await?;
     }
@@ -249,8 +319,13 @@ async fn feed_until_failure(
     Ok(())
 }
 
-/// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording.
-async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Duration) -> Outcome {
+/// Waits until the service has sent a batch to one of `topics` after the time `since` of the recording. Returns
+/// whether it has done so in time.
+async fn wait_for_batch(
+    harness: &mut Harness<'_>,
+    topics: &[String],
+    since: Duration,
+) -> Outcome<bool> {
     let deadline = since + batch_timeout(harness) + (MAX_OUTAGE_FACTOR + 1) * harness.plan().outage;
     let is_awaited = |batch: &SentBatch| {
         batch.sent >= since && topics.iter().any(|topic| **topic == *batch.partition.topic)
@@ -258,16 +333,20 @@ async fn wait_for_batch(harness: &mut Harness<'_>, topics: &[String], since: Dur
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
         let traffic = harness.environment().traffic().await?;
-        if traffic.batches.iter().any(is_awaited) {
-            return Ok(());
-        }
-        if traffic.now > deadline {
-            return Err(RoundEnd::missed(format!(
-                "the service wrote to {} in one outage, but not in the next",
-                topics.join(" or ")
-            )));
+        let has_sent = traffic.batches.iter().any(is_awaited);
+        if has_sent || traffic.now > deadline {
+            return Ok(has_sent);
         }
     }
+}
+
+/// Returns the fault of the output topic.
+async fn fail_topics(harness: &Harness<'_>, failing: &FailingWrites<'_>) -> Outcome<FaultId> {
+    let outage = fail_topic(harness, failing.output).await?;
+    for topic in failing.dead_letters.iter().flatten() {
+        fail_topic(harness, Some(topic)).await?;
+    }
+    Ok(outage)
 }
 
 async fn fail_topic(harness: &Harness<'_>, topic: Option<&str>) -> Outcome<FaultId> {

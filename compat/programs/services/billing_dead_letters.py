@@ -14,8 +14,8 @@ no-acks-shipments    also writes a shipment for each order, with acks=0
 one-by-one           like ignores-dead-letter, but so slow that the first outage ends before each order has its letter
 unawaited-letter     commits an order without waiting for the ack of its dead letter
 
-The argument `retries` is no mistake: the service then writes a failed order to the topic `retry`, which it also consumes.
-With `retries-once`, an order that fails again becomes a dead letter.
+The argument `retries` is no mistake: the service then writes a failed order to the topic `retry`, which it also
+consumes. With `retries-once`, an order that fails again becomes a dead letter.
 """
 
 import os

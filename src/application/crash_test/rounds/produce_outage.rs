@@ -65,6 +65,8 @@ struct EndedOutage {
     has_all_outputs: bool,
     has_used_dependency: bool,
     has_committed_early: bool,
+    /// Even a single input took so long that the service lost its partitions, and read that input again.
+    may_hide_loss: bool,
 }
 
 enum DeadLetterTarget {
@@ -106,8 +108,10 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
         store_delay: None,
     }];
     let mut known_topics = BTreeSet::new();
+    let mut may_hide_loss = false;
     while let Some(failing) = pending.pop() {
         let outage = run_outage(harness, &failing).await?;
+        may_hide_loss |= outage.may_hide_loss;
         if let Some(target) = new_dead_letter_target(harness, &failing, &outage, &known_topics) {
             if let DeadLetterTarget::Topics(topics) = &target {
                 known_topics.extend(topics.iter().cloned());
@@ -125,6 +129,12 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             }
         }
     }
+    if may_hide_loss {
+        return Err(RoundEnd::not_tested(
+            "the service lost its partitions while its writes failed, and read the input again, which would hide a skipped input; \
+             for the test, raise the session.timeout.ms and max.poll.interval.ms of its consumer",
+        ));
+    }
     Ok(())
 }
 
@@ -139,26 +149,45 @@ async fn run_outage(
     let backoff = fail_until_reaction(harness, failing).await?;
     let traffic = harness.environment().traffic().await?;
     let has_exited = harness.instances().exits > exits;
-    let outage = EndedOutage {
+    let mut outage = EndedOutage {
         began,
         length: traffic.now.saturating_sub(began),
         has_all_outputs: harness.has_all_outputs().await?,
         has_used_dependency: harness.dependency_messages() > messages,
         has_committed_early: has_committed_early(harness).await?,
+        may_hide_loss: false,
     };
     // The service must first recover by itself, because a restart would hide a stall.
     heal(harness, failing, backoff).await?;
 
-    let mut incidents = harness.checker().recording.traffic.incidents.iter();
-    let has_rejoined = incidents
-        .any(|incident| incident.at >= began && matches!(incident.kind, IncidentKind::Rebalance));
-    if (has_exited || has_rejoined) && has_gone_on(&traffic, began) {
-        let backoff = fail_one_input(harness, failing).await?;
-        harness.release_all().await?;
-        wait_out_backoff(harness, backoff).await?;
-        harness.catch_up().await?;
+    if (has_exited || has_rejoined(harness, began)) && has_gone_on(&traffic, began) {
+        outage.may_hide_loss = repeat_with_one_input(harness, failing).await?;
     }
     Ok(outage)
+}
+
+/// Returns whether the service has again gone on and rejoined its group, without an exit.
+async fn repeat_with_one_input(
+    harness: &mut Harness<'_>,
+    failing: &FailingWrites<'_>,
+) -> Outcome<bool> {
+    let began = harness.environment().traffic().await?.now;
+    let exits = harness.instances().exits;
+    let backoff = fail_one_input(harness, failing).await?;
+    let traffic = harness.environment().traffic().await?;
+    harness.release_all().await?;
+    wait_out_backoff(harness, backoff).await?;
+    harness.catch_up().await?;
+    let has_exited = harness.instances().exits > exits;
+    Ok(!has_exited && has_rejoined(harness, began) && has_gone_on(&traffic, began))
+}
+
+/// Whether a consumer has joined a new generation of its group between this time of the recording and the last check.
+fn has_rejoined(harness: &Harness<'_>, since: Duration) -> bool {
+    let incidents = &harness.checker().recording.traffic.incidents;
+    incidents
+        .iter()
+        .any(|incident| incident.at >= since && incident.kind == IncidentKind::Rebalance)
 }
 
 /// Whether the service has sent a new record after its first write had failed. `since` is the start of the outage.

@@ -17,13 +17,16 @@ use super::shared::outage::{
     OutageBounds, has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
 };
 use super::shared::requests::{feed_until_hit, missed, wait_for_step};
-use crate::crash_test::error::{Outcome, RoundEnd};
+use crate::crash_test::error::{Outcome, RoundEnd, end_with};
 use crate::crash_test::feed::Input;
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_OUTAGE_FACTOR, MOMENT};
 use crate::late_output::is_internal;
+use crate::round::RoundStatus;
 
 const STEP: FaultApi = FaultApi::Produce;
+const REREAD_AFTER_REBALANCE: &str = "the service lost its partitions while its writes failed, and read the input again, which \
+    would hide a skipped input; for the test, raise the session.timeout.ms and max.poll.interval.ms of its consumer";
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_acked_output(harness, test_output).await?;
@@ -65,8 +68,8 @@ struct EndedOutage {
     has_all_outputs: bool,
     has_used_dependency: bool,
     has_committed_early: bool,
-    /// Even a single input took so long that the service lost its partitions, and read that input again.
-    may_hide_loss: bool,
+    /// Whether the outage was a full test. The rules hold in any case.
+    status: RoundStatus,
 }
 
 enum DeadLetterTarget {
@@ -108,10 +111,10 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
         store_delay: None,
     }];
     let mut known_topics = BTreeSet::new();
-    let mut may_hide_loss = false;
+    let mut status = RoundStatus::Passed;
     while let Some(failing) = pending.pop() {
         let outage = run_outage(harness, &failing).await?;
-        may_hide_loss |= outage.may_hide_loss;
+        status = status.or_worse(outage.status.clone());
         if let Some(target) = new_dead_letter_target(harness, &failing, &outage, &known_topics) {
             if let DeadLetterTarget::Topics(topics) = &target {
                 known_topics.extend(topics.iter().cloned());
@@ -129,13 +132,7 @@ async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome
             }
         }
     }
-    if may_hide_loss {
-        return Err(RoundEnd::not_tested(
-            "the service lost its partitions while its writes failed, and read the input again, which would hide a skipped input; \
-             for the test, raise the session.timeout.ms and max.poll.interval.ms of its consumer",
-        ));
-    }
-    Ok(())
+    end_with(status)
 }
 
 /// Returns when the service has caught up after the outage.
@@ -155,22 +152,22 @@ async fn run_outage(
         has_all_outputs: harness.has_all_outputs().await?,
         has_used_dependency: harness.dependency_messages() > messages,
         has_committed_early: has_committed_early(harness).await?,
-        may_hide_loss: false,
+        status: RoundStatus::Passed,
     };
     // The service must first recover by itself, because a restart would hide a stall.
     heal(harness, failing, backoff).await?;
 
     if (has_exited || has_rejoined(harness, began)) && has_gone_on(&traffic, began) {
-        outage.may_hide_loss = repeat_with_one_input(harness, failing).await?;
+        outage.status = repeat_with_one_input(harness, failing).await?;
     }
     Ok(outage)
 }
 
-/// Returns whether the service has again gone on and rejoined its group, without an exit.
+/// The result is "not tested" if even one input takes so long that the service loses its partitions.
 async fn repeat_with_one_input(
     harness: &mut Harness<'_>,
     failing: &FailingWrites<'_>,
-) -> Outcome<bool> {
+) -> Outcome<RoundStatus> {
     let began = harness.environment().traffic().await?.now;
     let exits = harness.instances().exits;
     let backoff = fail_one_input(harness, failing).await?;
@@ -179,7 +176,10 @@ async fn repeat_with_one_input(
     wait_out_backoff(harness, backoff).await?;
     harness.catch_up().await?;
     let has_exited = harness.instances().exits > exits;
-    Ok(!has_exited && has_rejoined(harness, began) && has_gone_on(&traffic, began))
+    if !has_exited && has_rejoined(harness, began) && has_gone_on(&traffic, began) {
+        return Ok(RoundStatus::NotTested(REREAD_AFTER_REBALANCE.into()));
+    }
+    Ok(RoundStatus::Passed)
 }
 
 /// Whether a consumer has joined a new generation of its group between this time of the recording and the last check.

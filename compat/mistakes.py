@@ -182,6 +182,13 @@ def fallback(binary, variant, expected):
     assert code == expected, data["text"]
 
 
+def expired_consumer(binary):
+    """The service reads a skipped input again, so the round cannot show its mistake, and must say that."""
+    options = "--expect=orders -> invoices|dead", "--only=produce-outage"
+    _, data = only_round(binary, "billing_dead_letters.py", "expires", *options)
+    assert data["partial"] and "lost its partitions" in data["text"], data["text"]
+
+
 def two_stages(binary, variant, expected):
     """Without options, the test must guess a rule for each stage, and feed only the first one."""
     code, data = only_round(binary, "billing_two_stages.py", variant, "--only=kill-before-produce")
@@ -211,6 +218,7 @@ def cases(binary):
         for correct, mistake in FALLBACK_MISTAKES.items():
             for variant, expected in (correct, 0), (mistake, 1):
                 yield f"fallback/{variant} run {number}", partial(fallback, binary, variant, expected)
+        yield f"fallback/expires run {number}", partial(expired_consumer, binary)
         for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
             yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
         for mistake, round_name in TRANSACTION_MISTAKES.items():

@@ -1,6 +1,7 @@
 """Writes an invoice for each order, or a dead letter if the invoice fails. An argument adds a mistake:
 
 commits-then-resends commits when a batch has failed, and then sends its records one by one
+expires              like ignores-dead-letter, but loses its partitions before that commit
 ignores-dead-letter  commits an order although its dead letter has failed
 ignores-flush        commits after 3 s, although `flush` has not sent all records by then
 ignores-last-letter  like retries-once, but commits an order although its dead letter has failed
@@ -33,7 +34,9 @@ BATCH_SIZE = 1 if "one-by-one" in sys.argv else 1000
 RETRIES_ONCE = sys.argv[1] in ("retries-once", "ignores-last-letter")
 HAS_RETRY_TOPIC = RETRIES_ONCE or sys.argv[1] in ("retries", "ignores-retry")
 FALLBACK_TOPIC = "retry" if HAS_RETRY_TOPIC else "dead"
-IGNORES_FAILED_FALLBACK = sys.argv[1] in ("ignores-dead-letter", "ignores-retry", "one-by-one")
+IGNORES_FAILED_FALLBACK = sys.argv[1] in ("ignores-dead-letter", "ignores-retry", "one-by-one", "expires")
+# With this, the consumer loses its partitions before a send has failed twice.
+SHORT_POLL_INTERVAL = {"session.timeout.ms": 6000, "max.poll.interval.ms": 6000}
 COMMIT_DELAY = 0.3
 LATE_OFFSET = 20
 
@@ -48,7 +51,7 @@ def send(topic, records, other_producer=None):
     return [record for error, record in results if error]
 
 
-consumer = Consumer({**CLUSTER, **GROUP})
+consumer = Consumer({**CLUSTER, **GROUP, **(SHORT_POLL_INTERVAL if "expires" in sys.argv else {})})
 broker_errors = []
 producer = Producer(
     {**CLUSTER, **DURABILITY, "delivery.timeout.ms": DELIVERY_TIMEOUT_MS, "error_cb": broker_errors.append}

@@ -325,7 +325,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::Aiokafka,
         ClientChange::AwaitSend,
-        "Use `await producer.send_and_wait(...)`. `await producer.send(...)` only queues the record, and returns a future for its ack.",
+        "Use `await producer.send_and_wait(...)`, and do not commit if it raises an error. `await producer.send(...)` only queues the record, and returns a future for its ack.",
     ),
     (
         Library::Aiokafka,

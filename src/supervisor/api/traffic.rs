@@ -299,6 +299,8 @@ pub struct Activity {
     pub transactional_id: Option<String>,
     /// The longest `transaction.timeout.ms` of a transactional producer so far.
     pub transaction_timeout: Option<Duration>,
+    /// The shortest rebalance timeout of a group member so far. Most clients send their `max.poll.interval.ms` as that.
+    pub rebalance_timeout: Option<Duration>,
     /// The responses with an error so far, injected or not.
     pub errors: BTreeMap<FaultApi, u64>,
     /// How often clients have registered with each transactional id and group instance id, by the step that does so.

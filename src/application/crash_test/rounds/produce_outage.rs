@@ -26,7 +26,7 @@ use crate::round::RoundStatus;
 
 const STEP: FaultApi = FaultApi::Produce;
 const REREAD_AFTER_REBALANCE: &str = "the service lost its partitions while its writes failed, and read the input again, which \
-    would hide a skipped input; for the test, raise the session.timeout.ms and max.poll.interval.ms of its consumer";
+    would hide a skipped input; for the test, raise the session timeout and the maximum poll interval of its consumer";
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     for_each_acked_output(harness, test_output).await?;
@@ -157,7 +157,16 @@ async fn run_outage(
     // The service must first recover by itself, because a restart would hide a stall.
     heal(harness, failing, backoff).await?;
 
-    if (has_exited || has_rejoined(harness, began)) && has_gone_on(&traffic, began) {
+    let may_have_skipped = if has_exited {
+        has_gone_on(&traffic, began)
+    } else {
+        may_rebalance_hide_skip(harness, &traffic, began)
+    };
+    // Several inputs queue behind each other in a retry topic, so that none may have got as far as a dead letter.
+    let may_have_queued = outage.has_committed_early
+        && failing.dead_letters.is_empty()
+        && harness.plan().allows_dead_letters();
+    if may_have_skipped || may_have_queued {
         outage.status = repeat_with_one_input(harness, failing).await?;
     }
     Ok(outage)
@@ -176,18 +185,22 @@ async fn repeat_with_one_input(
     wait_out_backoff(harness, backoff).await?;
     harness.catch_up().await?;
     let has_exited = harness.instances().exits > exits;
-    if !has_exited && has_rejoined(harness, began) && has_gone_on(&traffic, began) {
+    if !has_exited && may_rebalance_hide_skip(harness, &traffic, began) {
         return Ok(RoundStatus::NotTested(REREAD_AFTER_REBALANCE.into()));
     }
     Ok(RoundStatus::Passed)
 }
 
-/// Whether a consumer has joined a new generation of its group between this time of the recording and the last check.
-fn has_rejoined(harness: &Harness<'_>, since: Duration) -> bool {
+/// Whether the service has rejoined its group since `began`, and may have skipped an input before. `traffic` ends with the
+/// outage. A consumer that has exceeded its poll interval cannot commit, so the traffic does not show whether it has gone on.
+fn may_rebalance_hide_skip(harness: &Harness<'_>, traffic: &Traffic, began: Duration) -> bool {
     let incidents = &harness.checker().recording.traffic.incidents;
-    incidents
+    let has_rejoined = incidents
         .iter()
-        .any(|incident| incident.at >= since && incident.kind == IncidentKind::Rebalance)
+        .any(|incident| incident.at >= began && incident.kind == IncidentKind::Rebalance);
+    let poll_interval = harness.activity().rebalance_timeout;
+    let may_have_expired = poll_interval.is_some_and(|interval| began + interval <= traffic.now);
+    has_rejoined && (may_have_expired || has_gone_on(traffic, began))
 }
 
 /// Whether the service has sent a new record after its first write had failed. `since` is the start of the outage.

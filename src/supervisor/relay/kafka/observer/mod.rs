@@ -124,6 +124,10 @@ impl ConnectionObserver {
                 let longest = &mut self.recorder.lock().activity.transaction_timeout;
                 *longest = timeout_ms.map(Duration::from_millis).max(*longest);
             }
+            RequestKind::JoinGroup(join) => self.note_rebalance_timeout(join.rebalance_timeout_ms),
+            RequestKind::ConsumerGroupHeartbeat(heartbeat) => {
+                self.note_rebalance_timeout(heartbeat.rebalance_timeout_ms);
+            }
             RequestKind::EndTxn(end) => {
                 self.recorder.lock().activity.transactional_id =
                     Some(end.transactional_id.to_string());
@@ -165,6 +169,13 @@ impl ConnectionObserver {
             }
             _ => {}
         });
+    }
+
+    /// A request that does not state the timeout has -1.
+    fn note_rebalance_timeout(&self, timeout_ms: i32) {
+        let timeout = u64::try_from(timeout_ms).ok().map(Duration::from_millis);
+        let shortest = &mut self.recorder.lock().activity.rebalance_timeout;
+        *shortest = timeout.into_iter().chain(*shortest).min();
     }
 
     fn note_positions(&self, fetch: &FetchRequest) {

@@ -291,10 +291,17 @@ impl Stall<'_> {
             .take_while(|change| change.at <= self.during.end)
             .last()?;
         let leader = change.leader;
-        let to = self.requests.last()?.answered;
+        // A client that a node refuses also tries the other nodes.
+        let to_leader = || {
+            self.requests
+                .iter()
+                .rev()
+                .filter(|request| request.node == leader)
+        };
+        let to = to_leader().next()?.answered;
         let mut first_sent = to;
-        for request in self.requests.iter().rev() {
-            if request.node != leader || first_sent.since(request.answered) > MAX_RETRY_PAUSE {
+        for request in to_leader() {
+            if first_sent.since(request.answered) > MAX_RETRY_PAUSE {
                 break;
             }
             first_sent = first_sent.min(request.sent);

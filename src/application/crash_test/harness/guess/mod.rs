@@ -59,10 +59,15 @@ pub(super) fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     // A short id could be in any table by chance.
     let mut next_number = from_clock(harness.environment.unix_time());
-    let mut probes = Vec::new();
+    let mut probes = Vec::<Probe>::new();
     for topic in Vec::from_iter(harness.plan.feed.topics.keys().cloned()) {
         let samples = harness.plan.feed.samples(&topic).to_vec();
-        probes.push(feed_probe(harness, topic, &samples, &mut next_number).await?);
+        let mut probe = feed_probe(harness, topic, &samples, &mut next_number).await?;
+        // The service may already have passed the records of an earlier probe on to this topic.
+        probe
+            .ids
+            .retain(|id| probes.iter().all(|earlier| !earlier.ids.contains(id)));
+        probes.push(probe);
     }
     let rules = watch_outputs(harness, &probes).await?;
     if rules.is_empty() {
@@ -125,8 +130,9 @@ async fn watch_outputs(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<V
     let mut was_complete = false;
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
-        let stages = find_later_stages(harness, probes).await?;
+        // In this order, an id that is seen in an output is also seen in the stages before it.
         let mut places = find_places(harness, probes).await?;
+        let stages = find_later_stages(harness, probes).await?;
         let mut inputs = Vec::from_iter(probes);
         // The last stage chooses its outputs first, because the ids of all earlier stages arrive there too.
         inputs.sort_by_key(|probe| Reverse(stages.get(&probe.topic).map(|place| place.ids.len())));

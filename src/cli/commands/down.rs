@@ -48,8 +48,8 @@ pub(crate) fn run(printer: &Printer, args: &Args) -> CommandResult {
         for name in names {
             match down(printer, args, &name).await {
                 Ok(()) => stopped.push(name),
-                // With --all, a stopped cluster is not an error.
-                Err(error) if args.all && error.code == ControlErrorCode::NotRunning => {}
+                // With --all, a stopped cluster is not an error. A temporary one may even be gone since it was listed.
+                Err(error) if args.all && is_gone(error.code) => {}
                 Err(error) if failure.is_some() => printer.warn(error.message),
                 Err(error) => failure = Some(error),
             }

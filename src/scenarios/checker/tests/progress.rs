@@ -394,7 +394,6 @@ fn the_progress_check_is_unknown_for_an_interrupted_run() {
 fn the_progress_check_accepts_a_consumer_stall_while_the_broker_is_down() {
     let starving_with_a_kill_of = |killed: NodeId, (ready, read_at): (u64, u64)| {
         let node = NODES[0];
-        let fault = FaultNumber(0);
         let stable = |at, records: &[(i64, u64)]| {
             let answered = ms(at);
             let records = read(0, answered.0, 1, records).records().unwrap().clone();
@@ -430,16 +429,10 @@ fn the_progress_check_accepts_a_consumer_stall_while_the_broker_is_down() {
                 answered: Some(ms(120)),
                 outcome: TransactionOutcome::Committed,
             }))
-            .event(Event::FaultBegan(FaultBegan {
-                at: ms(130),
-                fault,
-                kind: FaultKind::Kill,
-                nodes: vec![killed],
-                edges: Vec::new(),
-            }))
+            .event(fault(0, FaultKind::Kill, killed.0, ms(130)))
             .event(Event::FaultEnded(FaultEnded {
                 at: ms(4_000),
-                fault,
+                fault: FaultNumber(0),
             }))
             .event(change(4_010, NodeChange::Spawned { pid: 1 }))
             .event(change(ready, NodeChange::Ready))

@@ -198,6 +198,13 @@ def two_stages(binary, variant, expected):
             assert line in data["text"], data["text"]
 
 
+def two_inputs(binary, variant, expected):
+    """The outputs for one input must not hide the losses of the other, and a join must still find its partners."""
+    rules = "--expect=shop -> invoices", "--expect=web -> invoices"
+    code, data = only_round(binary, "billing_two_inputs.py", variant, *rules, "--only=no-fault")
+    assert code == expected, data["text"]
+
+
 def transaction_error(binary, mistake, round_name):
     """The round fails the variant with the mistake, and passes the correct one."""
     options = ["--expect=orders => invoices", f"--only={round_name}"]
@@ -221,5 +228,7 @@ def cases(binary):
         yield f"fallback/expires run {number}", partial(expired_consumer, binary)
         for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
             yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
+        for variant, expected in ("merges", 0), ("drops-web", 1), ("joins", 0):
+            yield f"two-inputs/{variant} run {number}", partial(two_inputs, binary, variant, expected)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

@@ -43,6 +43,9 @@ pub struct Topics {
     /// The inputs of rules whose id is that of several events, such as "created" and "paid". Only the last event counts.
     #[serde(default)]
     pub shared_ids: BTreeSet<Side>,
+    /// Whether `crash-test` has seen that the service writes an output only if several inputs have the same id.
+    #[serde(default)]
+    pub has_joined_inputs: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

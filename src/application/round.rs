@@ -39,6 +39,9 @@ pub struct CrashTestResult {
     pub second_instance: Option<String>,
     /// The lines of `chronik.toml` for the feed and the rules, if the test has guessed the rules.
     pub guess: Option<Vec<String>>,
+    /// The topics that the service has read, but for which the test has guessed no rule.
+    #[serde(default)]
+    pub inputs_without_rule: Vec<String>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -6,9 +6,13 @@ use super::non_empty;
 use super::problem::RuleProblem;
 
 /// Reports the record ids that occur more often in an application's output than in its input. Returns `None` if there
-/// are none, the `--expect` rule does not require exactly-once processing, or the input is incomplete.
+/// are none, the `--expect` rule does not require exactly-once processing, the input is incomplete, or another input
+/// has the same ids and the same output.
 pub(super) fn find_duplicates<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
-    if !matching.rule.exactly_once || matching.inputs.lacks_records {
+    if !matching.rule.exactly_once
+        || matching.inputs.lacks_records
+        || matching.merged_input().is_some()
+    {
         return None;
     }
     let repeated = matching
@@ -35,8 +39,10 @@ pub(super) fn find_orphan_outputs<'a>(matching: &Matching<'a>) -> Option<RulePro
         .filter(|output| {
             !inputs.committed.contains_key(&output.id) && !inputs.open.contains_key(&output.id)
         });
-    let (aborted, others): (Vec<_>, _) =
+    let (aborted, mut others): (Vec<_>, Vec<_>) =
         extra.partition(|output| inputs.aborted.contains_key(&output.id));
+    let other_inputs = matching.other_inputs();
+    others.retain(|output| !other_inputs.contains(output.id));
     let others = non_empty(others)
         .filter(|_| matching.rule.exactly_once && !matching.topics.has_unreadable_input)
         .map(RuleProblem::WithoutInput);

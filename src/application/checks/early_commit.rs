@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
-use chronik_supervisor::traffic::{Partition, SentBatch};
+use chronik_supervisor::traffic::SentBatch;
 use chronik_supervisor::{Fault, ServiceFault};
 
 use super::matching::{Matching, Occurrence};
 use super::problem::RuleProblem;
+use super::record_times::AckedBatches;
 use crate::late_output::{is_changelog, is_repartition};
 
 /// Finds input records that the application committed too early: it committed their offset outside a transaction,
@@ -20,6 +21,9 @@ use crate::late_output::{is_changelog, is_repartition};
 /// still sent the output after its restart.
 pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
     let times = &matching.times;
+    let state_writes = AckedBatches::new(times.traffic, |batch| {
+        is_repartition(&batch.partition.topic) || is_changelog(&batch.partition.topic)
+    });
     let known = matching.pairs().filter(|(inputs, _)| {
         inputs.len() == 1 && !matching.outputs.lacks_records && !matching.inputs.lacks_records
     });
@@ -32,14 +36,13 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
                 .iter()
                 .filter_map(|output| times.acked_batch(*output))
                 .min_by_key(|batch| batch.ended)?;
-            let is_early =
-                commit.at <= acked.ended && !is_kept_as_state(matching, inputs[0], commit.at);
-            is_early.then_some(EarlyInput {
+            (commit.at <= acked.ended).then_some(EarlyInput {
                 input: inputs[0],
                 committed: commit.at,
                 output_sent: acked.sent,
             })
         })
+        .filter(|input| !input.is_kept_as_state(matching, &state_writes))
         .collect();
     let stores_inputs = times
         .traffic
@@ -51,17 +54,18 @@ pub(super) fn check<'a>(matching: &Matching<'a>) -> Option<RuleProblem<'a>> {
                 .iter()
                 .any(|input| (input.committed..input.output_sent).contains(&kill.began))
         });
-    if stores_inputs {
+    if stores_inputs || early.is_empty() {
         return None;
     }
+    let onward_writes = matching.writes_to_next_stages();
     let example = early
         .iter()
-        .find(|input| input.passed_on(matching).is_none())
-        .or(early.first())?;
+        .find(|input| input.passed_on(matching, &onward_writes).is_none())
+        .unwrap_or(&early[0]);
     Some(RuleProblem::EarlyCommit {
         inputs: early.len(),
         first: example.input,
-        passed_on: example.passed_on(matching),
+        passed_on: example.passed_on(matching, &onward_writes),
     })
 }
 
@@ -73,28 +77,27 @@ struct EarlyInput<'a> {
 }
 
 impl<'a> EarlyInput<'a> {
-    /// A write that may have passed the input to a later stage of the service before the commit.
-    fn passed_on(&self, matching: &Matching<'a>) -> Option<&'a SentBatch> {
+    /// One of `onward_writes` that may have passed the input to a later stage of the service before the commit.
+    fn passed_on(
+        &self,
+        matching: &Matching<'a>,
+        onward_writes: &AckedBatches<'a>,
+    ) -> Option<&'a SentBatch> {
         let fetch = matching.times.fetches_by_service(self.input).next()?;
-        matching.write_to_next_stage(&(fetch.at..=self.committed))
+        onward_writes.within(&(fetch.at..=self.committed)).next()
     }
-}
 
-/// Whether a write to a repartition topic, or to the input's partition of a changelog, was sent after the fetch of `input`
-/// and acked before its commit.
-fn is_kept_as_state(matching: &Matching<'_>, input: Occurrence<'_>, committed: Duration) -> bool {
-    let times = &matching.times;
-    let Some(fetch) = times.fetches(input).next() else {
-        return false;
-    };
-    let may_keep_input = |written: &Partition| {
-        is_repartition(&written.topic)
-            || (is_changelog(&written.topic) && written.index == fetch.partition.index)
-    };
-    times.traffic.batches.iter().any(|batch| {
-        may_keep_input(&batch.partition)
-            && batch.acked_offset().is_some()
-            && fetch.at <= batch.sent
-            && batch.ended <= committed
-    })
+    /// Whether a write to a repartition topic, or to the input's partition of a changelog, was sent after the fetch of the
+    /// input and acked before its commit. `state_writes` are the writes to both kinds of topic.
+    fn is_kept_as_state(&self, matching: &Matching<'a>, state_writes: &AckedBatches<'a>) -> bool {
+        let Some(fetch) = matching.times.fetches(self.input).next() else {
+            return false;
+        };
+        state_writes
+            .within(&(fetch.at..=self.committed))
+            .any(|batch| {
+                is_repartition(&batch.partition.topic)
+                    || batch.partition.index == fetch.partition.index
+            })
+    }
 }

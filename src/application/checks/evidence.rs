@@ -162,7 +162,9 @@ pub(super) fn check_rule(matching: &Matching<'_>) -> Option<Doubt> {
         || (outputs.lacks_records && (rule.exactly_once || rule.in_order))
     {
         Some(Doubt::RemovedRecords)
+    } else if !rule.exactly_once && matching.has_ambiguous_ids() {
+        Some(Doubt::RepeatedIds)
     } else {
-        (!rule.exactly_once && matching.has_ambiguous_ids()).then_some(Doubt::RepeatedIds)
+        matching.merged_input().map(|_| Doubt::SharedOutput)
     }
 }

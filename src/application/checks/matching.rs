@@ -1,21 +1,22 @@
 //! Finds the input and the output records of a rule by their ids.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::fmt;
-use std::ops::RangeInclusive;
-use std::time::Duration;
 
-use chronik_supervisor::traffic::{Partition, SentBatch};
+use chronik_supervisor::traffic::Partition;
 use indexmap::IndexMap;
 use uuid::Uuid;
 
-use super::record_times::RecordTimes;
+use super::record_times::{AckedBatches, RecordTimes};
 use crate::Recording;
 use crate::outcome::{BatchState, Listing, Topics};
 use chronik_model::rule::{Rule, Side};
 
 /// A finding shows this many characters of an id.
 const ID_SHOWN: usize = 40;
+/// The outputs of this many ids show whether a service joins two inputs or merges them. The first ids are taken, because
+/// faults repeat later ones.
+const MERGE_SAMPLE_SIZE: usize = 10;
 
 pub(crate) struct Matching<'a> {
     pub rule: &'a Rule,
@@ -103,6 +104,13 @@ impl<'a> Occurrences<'a> {
             all.unreadable = 0;
         }
         all
+    }
+
+    /// Whether a record has this id, whatever the state of its transaction is.
+    pub(crate) fn contains(&self, id: RecordId<'a>) -> bool {
+        [&self.committed, &self.open, &self.aborted]
+            .iter()
+            .any(|by_id| by_id.contains_key(&id))
     }
 
     fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
@@ -208,6 +216,61 @@ impl<'a> Matching<'a> {
             })
     }
 
+    /// The input of another rule that has the same ids, and whose outputs go to the same place. An output for one of the
+    /// two inputs then hides a loss in the other. That does not apply to a join, which writes one output for both.
+    pub(crate) fn merged_input(&self) -> Option<&'a Side> {
+        if self.topics.has_joined_inputs {
+            return None;
+        }
+        let rule = self.rule;
+        let is_merged = |other: &&Rule| {
+            // A record that has gone to a retry topic is one input, although two rules count it.
+            let is_detour =
+                rule.outputs.contains(&other.input) || other.outputs.contains(&rule.input);
+            let mut shared = rule
+                .outputs
+                .iter()
+                .filter(|side| other.outputs.contains(side));
+            !is_detour && shared.any(|output| self.has_output_for_both(&other.input, output))
+        };
+        self.rules_with_same_output()
+            .find(is_merged)
+            .map(|other| &other.input)
+    }
+
+    /// The inputs of the other rules that lead to one of this rule's outputs.
+    pub(crate) fn other_inputs(&self) -> Occurrences<'a> {
+        let sides: Vec<_> = self
+            .rules_with_same_output()
+            .map(|other| other.input.clone())
+            .collect();
+        Occurrences::new(&sides, self.topics)
+    }
+
+    fn rules_with_same_output(&self) -> impl Iterator<Item = &'a Rule> {
+        let rule = self.rule;
+        self.recording.options.rules.iter().filter(move |other| {
+            other.input != rule.input
+                && rule.amount.or(other.amount).is_none()
+                && other.outputs.iter().any(|side| rule.outputs.contains(side))
+        })
+    }
+
+    /// Whether `output` has most of the ids twice that are both in this rule's input and in `other_input`.
+    fn has_output_for_both(&self, other_input: &Side, output: &Side) -> bool {
+        let other = Occurrences::new(std::slice::from_ref(other_input), self.topics);
+        let outputs = Occurrences::new(std::slice::from_ref(output), self.topics);
+        let copies: Vec<_> = self
+            .inputs
+            .committed
+            .keys()
+            .filter(|id| other.committed.contains_key(*id))
+            .filter_map(|id| Some(outputs.committed.get(id)?.len()))
+            .take(MERGE_SAMPLE_SIZE)
+            .collect();
+        2 * copies.iter().filter(|count| **count > 1).count() > MERGE_SAMPLE_SIZE
+    }
+
     /// The number of committed input records that are compared with the application's output. Records are matched by
     /// id, so those without an id are not counted.
     pub(crate) fn input_record_count(&self) -> u64 {
@@ -227,23 +290,20 @@ impl<'a> Matching<'a> {
             .filter_map(|(id, inputs)| Some((&inputs[..], &self.outputs.committed.get(id)?[..])))
     }
 
-    /// A batch that was sent and acknowledged in `period`, for a topic that the service consumes and the rule does not name. The
-    /// recording cannot tell whether an input went on to a later stage of the service in that batch.
-    pub(crate) fn write_to_next_stage(
-        &self,
-        period: &RangeInclusive<Duration>,
-    ) -> Option<&'a SentBatch> {
+    /// The acked batches for topics that the service consumes, and that the rule does not name. The recording cannot tell
+    /// whether an input went on to a later stage of the service in such a batch.
+    pub(crate) fn writes_to_next_stages(&self) -> AckedBatches<'a> {
         let recording = self.recording;
         let is_named = |side: &Side| *side == self.rule.input || self.rule.outputs.contains(side);
-        let mut seen = HashSet::new();
-        recording.traffic.batches.iter().find(|batch| {
-            batch.acked_offset().is_some()
-                && period.contains(&batch.sent)
-                && period.contains(&batch.ended)
+        let is_stage = |partition: &Partition| {
+            !recording.sides(partition).iter().any(is_named)
+                && recording.is_consumed(&partition.topic)
+        };
+        let mut by_topic = HashMap::new();
+        AckedBatches::new(&recording.traffic, |batch| {
+            let known = by_topic.entry(&batch.partition.topic);
+            *known.or_insert_with(|| is_stage(&batch.partition))
                 && !recording.traffic.is_manual(batch.client)
-                && seen.insert(&batch.partition.topic)
-                && !recording.sides(&batch.partition).iter().any(is_named)
-                && recording.is_consumed(&batch.partition.topic)
         })
     }
 }

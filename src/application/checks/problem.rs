@@ -64,6 +64,8 @@ pub(crate) enum Doubt {
     /// The groups had passed an input without an output before the recording began.
     BeforeRecording,
     RepeatedIds,
+    /// The input of another rule has the same ids, and the service writes the outputs of both to one place.
+    SharedOutput,
     NoRepeatedKey,
     /// The store of an amount has a value that is no number.
     NoNumber,

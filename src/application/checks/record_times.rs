@@ -1,6 +1,9 @@
 //! Finds when a record was fetched, committed and acked.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use chronik_supervisor::traffic::{CommittedOffset, FetchedRange, Partition, SentBatch, Traffic};
 
@@ -12,6 +15,49 @@ pub(crate) struct RecordTimes<'a> {
     commits: HashMap<&'a Partition, HashMap<&'a str, Vec<&'a CommittedOffset>>>,
     /// By the place of the first record.
     acks: BTreeMap<(&'a Partition, i64), &'a SentBatch>,
+    /// By partition, and sorted by their first offset. Most checks need no fetch, so this is built at its first use.
+    fetches: OnceLock<HashMap<Partition, Vec<IndexedFetch>>>,
+}
+
+#[derive(Clone, Copy)]
+struct IndexedFetch {
+    /// The position in [`Traffic::fetches`].
+    position: usize,
+    start: i64,
+    /// The highest end of this fetch and of those that are sorted before it.
+    highest_end: i64,
+}
+
+/// Acked batches, sorted by the time at which they were sent.
+pub(crate) struct AckedBatches<'a>(Vec<&'a SentBatch>);
+
+impl<'a> AckedBatches<'a> {
+    pub(crate) fn new(
+        traffic: &'a Traffic,
+        mut is_wanted: impl FnMut(&'a SentBatch) -> bool,
+    ) -> Self {
+        let mut batches: Vec<_> = traffic
+            .batches
+            .iter()
+            .filter(|batch| batch.acked_offset().is_some() && is_wanted(batch))
+            .collect();
+        batches.sort_by_key(|batch| batch.sent);
+        Self(batches)
+    }
+
+    /// The batches that were both sent and acked in `period`.
+    pub(crate) fn within(
+        &self,
+        period: &RangeInclusive<Duration>,
+    ) -> impl Iterator<Item = &'a SentBatch> {
+        let first = self.0.partition_point(|batch| batch.sent < *period.start());
+        let end = *period.end();
+        self.0[first..]
+            .iter()
+            .copied()
+            .take_while(move |batch| batch.sent <= end)
+            .filter(move |batch| batch.ended <= end)
+    }
 }
 
 impl<'a> RecordTimes<'a> {
@@ -27,6 +73,7 @@ impl<'a> RecordTimes<'a> {
             traffic,
             commits: HashMap::new(),
             acks: acks.collect(),
+            fetches: OnceLock::new(),
         };
         for commit in traffic
             .commits
@@ -64,9 +111,22 @@ impl<'a> RecordTimes<'a> {
 
     /// Returns the application's recorded fetches whose responses included `record`.
     pub(crate) fn fetches(&self, record: Occurrence<'_>) -> impl Iterator<Item = &'a FetchedRange> {
-        self.traffic.fetches.iter().filter(move |fetch| {
-            Some(&fetch.partition) == record.partition && fetch.offsets.contains(&record.offset)
-        })
+        let all = &self.traffic.fetches;
+        let by_partition = self.fetches.get_or_init(|| index_fetches(all));
+        let own = record
+            .partition
+            .and_then(|partition| by_partition.get(partition));
+        let own = own.map_or(&[][..], Vec::as_slice);
+        let begun = &own[..own.partition_point(|fetch| fetch.start <= record.offset)];
+        let mut positions: Vec<_> = begun
+            .iter()
+            .rev()
+            .take_while(|fetch| fetch.highest_end > record.offset)
+            .map(|fetch| fetch.position)
+            .filter(|position| all[*position].offsets.contains(&record.offset))
+            .collect();
+        positions.sort_unstable();
+        positions.into_iter().map(|position| &all[position])
     }
 
     /// Like [`Self::fetches`], without those of a person or a test that looks at the topic with `consume`.
@@ -85,6 +145,22 @@ impl<'a> RecordTimes<'a> {
         let ((of, base), batch) = self.acks.range(..=(partition, offset)).next_back()?;
         (*of == partition && offset < base + i64::from(batch.records)).then_some(batch)
     }
+}
+
+fn index_fetches(all: &[FetchedRange]) -> HashMap<Partition, Vec<IndexedFetch>> {
+    let mut sorted = Vec::from_iter(all.iter().enumerate());
+    sorted.sort_by_key(|(_, fetch)| fetch.offsets.start);
+    let mut by_partition = HashMap::<_, Vec<IndexedFetch>>::new();
+    for (position, fetch) in sorted {
+        let earlier = by_partition.entry(fetch.partition.clone()).or_default();
+        let end = fetch.offsets.end;
+        earlier.push(IndexedFetch {
+            position,
+            start: fetch.offsets.start,
+            highest_end: earlier.last().map_or(end, |last| last.highest_end.max(end)),
+        });
+    }
+    by_partition
 }
 
 /// Whether the transaction with this commit has ended without success. The traffic does not link a commit to its producer,

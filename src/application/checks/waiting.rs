@@ -20,9 +20,7 @@ pub(super) fn classify<'a>(
         return vec![RuleProblem::RebalanceLoop { inputs, rebalances }];
     }
     match stall(matching, &inputs) {
-        Some(_) if inputs.iter().all(|input| is_skipped(matching, *input)) => {
-            losses(matching, inputs)
-        }
+        Some(_) if are_skipped(matching, &inputs) => losses(matching, inputs),
         Some(time) => vec![RuleProblem::Stuck { inputs, time }],
         None if let Some(time) = time_without_progress(matching, inputs[0]) => {
             vec![RuleProblem::Stopped { inputs, time }]
@@ -49,19 +47,22 @@ fn time_without_progress(matching: &Matching<'_>, input: Occurrence<'_>) -> Opti
     Some(traffic.now.saturating_sub(since)).filter(|time| *time >= STUCK_AFTER)
 }
 
-/// Whether a later input of the partition has its output, and no committed offset waits for this one.
-fn is_skipped(matching: &Matching<'_>, input: Occurrence<'_>) -> bool {
-    let is_awaited = matching
-        .topics
-        .committed
-        .values()
-        .flat_map(BTreeMap::keys)
-        .any(|partition| Some(partition) == input.partition)
-        && matching.times.fetches(input).next().is_some();
-    !is_awaited
-        && matching
-            .pairs()
-            .any(|(done, _)| done[0].partition == input.partition && done[0].offset > input.offset)
+/// Whether each input is followed in its partition by one that has its output, and no committed offset waits for it.
+fn are_skipped(matching: &Matching<'_>, inputs: &[Occurrence<'_>]) -> bool {
+    let mut last_done = BTreeMap::new();
+    for (done, _) in matching.pairs() {
+        let last = last_done.entry(done[0].partition).or_insert(done[0].offset);
+        *last = done[0].offset.max(*last);
+    }
+    let is_awaited = |input: &Occurrence<'_>| {
+        let mut by_group = matching.topics.committed.values();
+        let has_commit = |partition| by_group.any(|offsets| offsets.contains_key(partition));
+        input.partition.is_some_and(has_commit) && matching.times.fetches(*input).next().is_some()
+    };
+    inputs.iter().all(|input| {
+        let is_overtaken = last_done.get(&input.partition) > Some(&input.offset);
+        is_overtaken && !is_awaited(input)
+    })
 }
 
 fn rebalance_loop(matching: &Matching<'_>, waiting: Occurrence<'_>) -> Option<usize> {

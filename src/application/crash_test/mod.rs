@@ -53,7 +53,7 @@ use self::doubt::find_doubt;
 pub use self::error::CrashTestError;
 use self::error::{Outcome, RoundEnd};
 pub use self::feed::{FeedPlan, samples_of_seed};
-use self::harness::{Harness, Testbed, first_start, project_lines};
+use self::harness::{Harness, Testbed, first_start, inputs_without_rule, project_lines};
 use self::notes::RoundNotes;
 pub use self::observations::{DependencyRefusal, Observations, ObservedInput, UsedDependency};
 pub use self::progress::Progress;
@@ -395,6 +395,7 @@ impl<'a> CrashTest<'a> {
             .collect();
         result.servers.clone_from(&harness.server_watch().servers);
         let plan = harness.plan();
+        result.inputs_without_rule = inputs_without_rule(harness);
         result.guess = plan.has_guessed_rules.then(|| project_lines(plan));
         Recording {
             crash_test: Some(result),

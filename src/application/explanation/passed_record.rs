@@ -261,7 +261,9 @@ impl<'a> PassedRecord<'a> {
 
     fn write_to_next_stage(&self) -> Option<&SentBatch> {
         self.matching
-            .write_to_next_stage(&(*self.last_attempt.start()..=self.commit.at))
+            .writes_to_next_stages()
+            .within(&(*self.last_attempt.start()..=self.commit.at))
+            .next()
     }
 
     fn follows_failed_transaction(&self) -> bool {

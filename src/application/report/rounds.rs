@@ -264,12 +264,18 @@ fn untested(test: &CrashTestResult) -> Vec<Finding> {
             .detail("if the rule is right, put these lines into chronik.toml; write `=>` instead of `->` to forbid duplicates too");
         with_lines(guessed, lines)
     });
+    let inputs = test.inputs_without_rule.iter().map(|topic| {
+        gap(format!("the service also reads {topic}, but the guess has no rule for that topic"))
+            .detail("if the service subscribes to that topic late, name all its inputs with --feed")
+            .detail("if the outputs of that topic lack the id of their input, write a rule for them yourself")
+    });
     let unreachable = test.unreachable_stores.iter().map(|side| {
         limit(format!("no fault was seen to hit a write to {side}")).detail(
             "the test can hold back only the writes to a TCP server that an ordinary record causes",
         )
     });
     guess
+        .chain(inputs)
         .chain(servers_without_relay(test))
         .chain(unreachable)
         .chain(rounds)

@@ -201,6 +201,10 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
         Doubt::RepeatedIds => format!(
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
         ),
+        Doubt::SharedOutput => format!(
+            "{input} and {} have the same ids, so in {output} a record of one can hide a loss of the other: write each rule with an exec:COMMAND that prints only the ids from its own input; if the service joins the two inputs, keep only one of the rules",
+            matching.merged_input().map_or_default(ToString::to_string)
+        ),
         Doubt::NoNumber => format!("{input} or {output} has a value that is not a number"),
         Doubt::NoRepeatedKey => {
             "`in order` needs records with the same key, and a TOPIC.FIELD as their id".into()

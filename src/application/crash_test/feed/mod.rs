@@ -49,7 +49,8 @@ impl FeedPlan {
     }
 }
 
-/// The records that each input topic gets. All topics get the same numbers, so that a join finds matching records.
+/// The records that each input topic gets. All topics get the same numbers, so that a join finds matching records, unless
+/// [`Feed::separate`] says otherwise.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Input {
     Records(u64),
@@ -90,8 +91,10 @@ pub(super) struct Feed {
     command: Option<FeedCommand>,
     /// The last number that was given to a record.
     pub last: u64,
-    /// The numbers of the last [`Input::OnePerPartition`].
-    last_per_partition: Vec<u64>,
+    /// The topics that get no number that another one of them gets.
+    separate_topics: Vec<String>,
+    /// The numbers of the last [`Input::OnePerPartition`], by the topics that have got them.
+    last_per_partition: BTreeMap<BTreeSet<String>, Vec<u64>>,
 }
 
 impl Feed {
@@ -130,19 +133,68 @@ impl Feed {
     /// [`Self::run_command`] writes the records. Fails if a sample does not fit the schema of its topic.
     pub(super) fn next_records(&mut self, input: Input) -> Result<Vec<FedRecord>, EncodeError> {
         let mut records = Vec::new();
-        for number in self.take_numbers(input) {
-            for topic in &self.topics {
-                records.extend(match input {
-                    Input::Bad(kind) => topic.bad_records(number, kind)?,
-                    _ => topic.records(number)?,
-                });
+        // With a fixed order, two separate topics would each get every second number, and so only every second sample.
+        if !self.separate_topics.is_empty() {
+            self.separate_topics.rotate_left(1);
+        }
+        for recipients in self.recipient_sets() {
+            for number in self.take_numbers(input, &recipients) {
+                for topic in self
+                    .topics
+                    .iter()
+                    .filter(|topic| recipients.contains(&topic.name))
+                {
+                    records.extend(match input {
+                        Input::Bad(kind) => topic.bad_records(number, kind)?,
+                        _ => topic.records(number)?,
+                    });
+                }
             }
         }
         Ok(records)
     }
 
+    /// From now on, no two of `topics` get the same number.
+    pub(super) fn separate(&mut self, topics: BTreeSet<String>) {
+        self.separate_topics = Vec::from_iter(topics);
+    }
+
+    /// Lets the separate topics in `joined` get all numbers again. Returns the records that they have missed in the last
+    /// [`Input::OnePerPartition`]. Fails as [`Self::next_records`] does.
+    pub(super) fn end_separation(
+        &mut self,
+        joined: &BTreeSet<String>,
+    ) -> Result<Vec<FedRecord>, EncodeError> {
+        let mut records = Vec::new();
+        for (recipients, numbers) in std::mem::take(&mut self.last_per_partition) {
+            let has_missed = |topic: &&FedTopic| {
+                joined.contains(&topic.name) && !recipients.contains(&topic.name)
+            };
+            for topic in self.topics.iter().filter(has_missed) {
+                for number in &numbers {
+                    records.extend(topic.records(*number)?);
+                }
+            }
+        }
+        self.separate_topics.retain(|topic| !joined.contains(topic));
+        Ok(records)
+    }
+
+    /// The sets of topics that get the same numbers. Each set has one of the separate topics, and all other topics.
+    fn recipient_sets(&self) -> Vec<BTreeSet<String>> {
+        let mut common: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
+        common.retain(|name| !self.separate_topics.contains(name));
+        if self.separate_topics.is_empty() {
+            return vec![common];
+        }
+        self.separate_topics
+            .iter()
+            .map(|own| common.iter().chain([own]).cloned().collect())
+            .collect()
+    }
+
     /// The numbers between the returned ones are never used.
-    fn take_numbers(&mut self, input: Input) -> Vec<u64> {
+    fn take_numbers(&mut self, input: Input, recipients: &BTreeSet<String>) -> Vec<u64> {
         let last = self.last;
         let numbers: Vec<u64> = match input {
             Input::Records(count) => (last + 1..=last + count).collect(),
@@ -151,11 +203,19 @@ impl Feed {
                 let end = self.next_number_of_each_partition().into_iter();
                 (last + 1..=end.fold(last + BURST, u64::max)).collect()
             }
-            Input::Bad(BadInput::Repeated) => return self.last_per_partition.clone(),
+            Input::Bad(BadInput::Repeated) => {
+                return self
+                    .last_per_partition
+                    .get(recipients)
+                    .cloned()
+                    .unwrap_or_default();
+            }
             Input::Bad(_) => self.next_number_of_each_partition(),
             Input::OnePerPartition => {
-                self.last_per_partition = self.next_number_of_each_partition();
-                self.last_per_partition.clone()
+                let numbers = self.next_number_of_each_partition();
+                self.last_per_partition
+                    .insert(recipients.clone(), numbers.clone());
+                numbers
             }
         };
         self.last = numbers.last().copied().unwrap_or(last);

@@ -24,7 +24,7 @@ const MAX_AMOUNT: u64 = 9;
 const EVENT_NUMBERS: u64 = 1_000_000_000;
 
 pub(super) struct FedTopic {
-    name: String,
+    pub name: String,
     /// The events of each sample. Most samples have one.
     pub samples: Vec<Vec<Sample>>,
     /// The paths of the JSON fields that are the same in all events of a sample, and get its number.

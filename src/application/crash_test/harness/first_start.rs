@@ -7,6 +7,7 @@ use chronik_model::rule::{Rule, Side};
 use tokio::time::Instant;
 
 use super::requested_topics::NewTopics;
+use super::shared_outputs::separate_merged_inputs;
 use super::{Harness, Load, guess};
 use crate::CheckError;
 use crate::crash_test::checker::Checker;
@@ -19,6 +20,9 @@ use crate::crash_test::{CrashTestPlan, PARTITIONS};
 
 /// A service that has asked for a new topic, and fetches nothing for this long, seems to have given up.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
+/// If the test must guess the inputs, it waits this long after each input for another one. A service often starts its
+/// consumers one after the other.
+const NEXT_INPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A service may need one start for each of its topics. The limit stops one that invents a new name each time.
 const MAX_STARTS: u32 = 50;
 
@@ -55,9 +59,15 @@ pub(crate) async fn first_start(harness: &mut Harness<'_>) -> Outcome {
         }
     }
     add_samples_of_schemas(harness).await?;
-    if !harness.plan.options.rules.is_empty() {
-        return prepare_feed(harness, 1).await;
+    if harness.plan.options.rules.is_empty() {
+        guess_rules(harness).await?;
+    } else {
+        prepare_feed(harness, 1).await?;
     }
+    separate_merged_inputs(harness).await
+}
+
+async fn guess_rules(harness: &mut Harness<'_>) -> Outcome {
     let next_number = guess::find_rules(harness).await?;
     harness.checker = Checker::new(&harness.plan.options);
     prepare_feed(harness, next_number).await?;
@@ -95,6 +105,8 @@ async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
     let deadline = Instant::now() + harness.plan.timeout;
     let mut started_at: Option<Instant> = None;
     let mut asked_at = None;
+    let mut input_count = 0;
+    let mut all_inputs_at = Instant::now();
     while started_at.is_some() || Instant::now() < deadline {
         // A service that is fed over HTTP may connect only for its first output.
         let needs_load = harness.plan.is_fed_without_kafka() && !harness.has_started();
@@ -121,8 +133,14 @@ async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
         }
         running?;
         started_at = started_at.or_else(|| has_begun_work(harness).then(Instant::now));
-        // A moment more shows the other inputs of the service, and the other topics that it needs.
+        let fetched = guess::fetched_inputs(harness).len();
+        if must_guess_inputs(&harness.plan) && fetched > input_count {
+            input_count = fetched;
+            all_inputs_at = Instant::now() + NEXT_INPUT_TIMEOUT;
+        }
+        // A moment more shows the other topics that the service needs.
         if let Some(at) = started_at.filter(|at| at.elapsed() >= MOMENT)
+            && Instant::now() >= all_inputs_at.min(deadline)
             && (!harness.requested_topics.is_waiting() || Instant::now() >= deadline)
         {
             return Ok(StartOutcome::Started(at));
@@ -131,8 +149,12 @@ async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
     Ok(StartOutcome::TimedOut)
 }
 
+fn must_guess_inputs(plan: &CrashTestPlan) -> bool {
+    plan.input_topics().is_empty() && plan.feed.command.is_none()
+}
+
 fn has_begun_work(harness: &Harness<'_>) -> bool {
-    if harness.plan.input_topics().is_empty() && harness.plan.feed.command.is_none() {
+    if must_guess_inputs(&harness.plan) {
         return !guess::fetched_inputs(harness).is_empty();
     }
     harness.has_started() && harness.is_fed()

@@ -19,6 +19,7 @@ mod guess;
 mod recovery;
 mod requested_topics;
 mod service;
+mod shared_outputs;
 mod state;
 
 use std::future::pending;
@@ -33,7 +34,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 pub(super) use self::first_start::first_start;
-pub(super) use self::guess::{place_in_topic, project_lines};
+pub(super) use self::guess::{inputs_without_rule, place_in_topic, project_lines};
 use self::requested_topics::RequestedTopics;
 use super::checker::Checker;
 use super::dependency::DependencyRelay;

@@ -87,7 +87,7 @@ impl Harness<'_> {
         self.catch_up().await
     }
 
-    async fn ignore_earlier_records(&mut self) -> Outcome {
+    pub(super) async fn ignore_earlier_records(&mut self) -> Outcome {
         self.wait_for("the feed", Load::Idle, Self::is_fed).await?;
         let now = self.check().await?.recording.traffic.now;
         self.checker.ignore_everything_before(now);

@@ -5,7 +5,6 @@
 
 mod places;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -13,14 +12,14 @@ use chronik_model::rule::{Rule, Side};
 use tokio::time::Instant;
 
 pub(crate) use self::places::place_in_topic;
-use self::places::{Place, choose_rules};
+use self::places::{Place, Trace, choose_rules};
 use crate::crash_test::error::{CrashTestError, Outcome};
 use crate::crash_test::feed::numbers::from_clock;
 use crate::crash_test::feed::{Feed, Input, likely_id_field};
 use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::{MAX_EXITS, MOMENT};
 use crate::crash_test::{CrashTestPlan, PARTITIONS};
-use crate::late_output::{is_internal, names_dead_letters};
+use crate::late_output::is_internal;
 use crate::outcome::id_of;
 use crate::report::servers::toml_list;
 
@@ -28,30 +27,59 @@ use crate::report::servers::toml_list;
 const RETRY_WORDS: [&str; 3] = ["retry", "dlt", "dlq"];
 /// How long a service may collect a batch, unless it commits before that.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
-/// The records that one input has got.
-struct Probe {
-    topic: String,
-    /// The part of those records that has the id.
-    input: Side,
-    ids: BTreeSet<String>,
+
+/// The wait for the first outputs of a service, which may never come.
+pub(super) struct OutputWait {
+    deadline: Instant,
+    commits_before: u64,
+}
+
+impl OutputWait {
+    pub(super) fn begin(harness: &Harness<'_>) -> Self {
+        harness.waiting_for.send_replace("the first outputs".into());
+        Self {
+            deadline: Instant::now() + BATCH_TIMEOUT.min(harness.plan.timeout),
+            commits_before: harness.activity.commits,
+        }
+    }
+
+    /// Call this when the service has done some work. The rest follows soon, if the service reads all its inputs by now.
+    fn note_progress(&mut self, harness: &Harness<'_>) {
+        let readers = &harness.activity.newest_readers;
+        let mut inputs = harness.plan.feed.topics.keys();
+        if inputs.all(|topic| readers.contains_key(topic.as_str())) {
+            self.deadline = self
+                .deadline
+                .min(Instant::now() + harness.plan.options.settle);
+        }
+    }
+
+    /// Whether the service seems to be done with the records that it has got.
+    pub(super) fn is_over(&mut self, harness: &Harness<'_>) -> bool {
+        if harness.activity.commits > self.commits_before {
+            self.note_progress(harness);
+        }
+        Instant::now() >= self.deadline || harness.instances.exits >= MAX_EXITS
+    }
 }
 
 /// The topics that the newest instance has fetched, without those that it fills itself.
 pub(super) fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
-    let is_for_retries = |topic: &str| {
-        topic
-            .split(['-', '.', '_'])
-            .skip(1)
-            .any(|word| RETRY_WORDS.contains(&word.to_lowercase().as_str()))
-    };
     harness
         .activity
         .newest_readers
         .iter()
         .filter(|(_, connection)| **connection > harness.before_start.connections)
         .map(|(topic, _)| topic.to_string())
-        .filter(|topic| !is_internal(topic) && !is_for_retries(topic))
+        .filter(|topic| may_be_input(topic))
         .collect()
+}
+
+fn may_be_input(topic: &str) -> bool {
+    let mut later_words = topic.split(['-', '.', '_']).skip(1);
+    let is_for_retries =
+        later_words.any(|word| RETRY_WORDS.contains(&word.to_lowercase().as_str()));
+    !is_internal(topic) && !is_for_retries
 }
 
 /// Feeds the inputs of the plan, and adds a rule for each whose ids come out. Removes the other inputs from the feed,
@@ -59,31 +87,32 @@ pub(super) fn fetched_inputs(harness: &Harness<'_>) -> Vec<String> {
 pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     // A short id could be in any table by chance.
     let mut next_number = from_clock(harness.environment.unix_time());
-    let mut probes = Vec::<Probe>::new();
+    let mut traces = Vec::<Trace>::new();
     for topic in Vec::from_iter(harness.plan.feed.topics.keys().cloned()) {
         let samples = harness.plan.feed.samples(&topic).to_vec();
-        let mut probe = feed_probe(harness, topic, &samples, &mut next_number).await?;
-        // The service may already have passed the records of an earlier probe on to this topic.
-        probe
+        let mut trace = begin_trace(harness, topic, &samples, &mut next_number).await?;
+        // The service may already have passed the records for an earlier input on to this topic.
+        trace
             .ids
-            .retain(|id| probes.iter().all(|earlier| !earlier.ids.contains(id)));
-        probes.push(probe);
+            .retain(|id| traces.iter().all(|earlier| !earlier.ids.contains(id)));
+        traces.push(trace);
     }
-    let rules = watch_outputs(harness, &probes).await?;
+    watch_outputs(harness, &mut traces).await?;
+    let rules = choose_rules(&traces);
     if rules.is_empty() {
-        let inputs = probes.into_iter().map(|probe| probe.topic).collect();
+        let inputs = traces.into_iter().map(|trace| trace.topic).collect();
         return Err(CrashTestError::NoOutputFound(inputs).into());
     }
     let plan = &mut harness.plan;
-    for probe in &probes {
-        let is_input = rules.iter().any(|rule| rule.input == probe.input);
+    for trace in &traces {
+        let is_input = rules.iter().any(|rule| rule.input == trace.input);
         // Records that the test writes to the output of an earlier stage would hide the losses of that stage.
         let is_output = rules
             .iter()
             .flat_map(|rule| &rule.outputs)
-            .any(|side| side.topic(|name| plan.topics.contains_key(name)) == Some(&probe.topic));
+            .any(|side| side.topic(|name| plan.topics.contains_key(name)) == Some(&trace.topic));
         if is_output || !is_input {
-            plan.feed.topics.remove(&probe.topic);
+            plan.feed.topics.remove(&trace.topic);
         }
     }
     plan.options.rules = rules;
@@ -91,12 +120,12 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     Ok(next_number)
 }
 
-async fn feed_probe(
+async fn begin_trace(
     harness: &mut Harness<'_>,
     topic: String,
     samples: &[String],
     next_number: &mut u64,
-) -> Outcome<Probe> {
+) -> Outcome<Trace> {
     let field = likely_id_field(&topic, samples);
     let input = Side::Topic(field.map_or(topic.clone(), |field| format!("{topic}.{field}")));
     let mut feed = Feed::default();
@@ -120,100 +149,87 @@ async fn feed_probe(
         .iter()
         .filter_map(|record| id_of(&input, &topic, record))
         .collect();
-    Ok(Probe { topic, input, ids })
+    Ok(Trace {
+        topic,
+        input,
+        ids,
+        places: BTreeMap::new(),
+    })
 }
 
-/// Returns the rules that fit the outputs, when each input has all its outputs or the service seems to be done.
-async fn watch_outputs(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec<Rule>> {
-    harness.waiting_for.send_replace("the first outputs".into());
-    let mut deadline = Instant::now() + BATCH_TIMEOUT.min(harness.plan.timeout);
+/// Notes where the ids arrive, until each input has all its outputs or the service seems to be done.
+async fn watch_outputs(harness: &mut Harness<'_>, traces: &mut [Trace]) -> Outcome {
+    let mut wait = OutputWait::begin(harness);
     let mut was_complete = false;
     loop {
         harness.pass_time(Load::Idle, MOMENT).await?;
-        // In this order, an id that is seen in an output is also seen in the stages before it.
-        let mut places = find_places(harness, probes).await?;
-        let stages = find_later_stages(harness, probes).await?;
-        let mut inputs = Vec::from_iter(probes);
-        // The last stage chooses its outputs first, because the ids of all earlier stages arrive there too.
-        inputs.sort_by_key(|probe| Reverse(stages.get(&probe.topic).map(|place| place.ids.len())));
-        places.extend(stages.into_values());
-        let is_found = |id| places.iter().any(|place| place.ids.contains(id));
-        let is_complete = probes.iter().flat_map(|probe| &probe.ids).all(is_found);
-        if harness.activity.commits > 0 || !places.is_empty() {
-            deadline = deadline.min(Instant::now() + harness.plan.options.settle);
+        find_in_tables(harness, traces).await?;
+        find_in_topics(harness, traces).await?;
+        if traces.iter().any(|trace| !trace.places.is_empty()) {
+            wait.note_progress(harness);
         }
         // One more look finds the outputs that follow the first, such as an event after its row.
-        if was_complete || Instant::now() >= deadline || harness.instances.exits >= MAX_EXITS {
-            let inputs = inputs.iter().map(|probe| (&probe.input, &probe.ids));
-            return Ok(choose_rules(inputs, &places));
+        if was_complete || wait.is_over(harness) {
+            return Ok(());
         }
-        was_complete = is_complete;
+        was_complete = traces.iter().all(Trace::is_complete);
     }
 }
 
-/// The inputs that the service fills from another input, by topic, each with the ids that it has got from there.
-async fn find_later_stages(
-    harness: &mut Harness<'_>,
-    probes: &[Probe],
-) -> Outcome<BTreeMap<String, Place>> {
-    let mut stages = BTreeMap::new();
-    for probe in probes
-        .iter()
-        .filter(|probe| !names_dead_letters(&probe.topic))
-    {
-        let others = probes.iter().filter(|other| other.topic != probe.topic);
-        let ids = others.flat_map(|other| other.ids.clone()).collect();
-        let records = harness.environment.last_records(&probe.topic).await?;
-        if let Some(place) = place_in_topic(&probe.topic, &records, &ids) {
-            stages.insert(probe.topic.clone(), place);
-        }
-    }
-    // Topics in a cycle have no first stage, so they stay in the feed.
-    let first_stages = probes
-        .iter()
-        .filter(|probe| !stages.contains_key(&probe.topic));
-    let first_ids = first_stages.flat_map(|probe| probe.ids.clone()).collect();
-    stages.retain(|_, place| !place.ids.is_disjoint(&first_ids));
-    Ok(stages)
-}
-
-/// Where the ids of the probes are now, outside the inputs.
-async fn find_places(harness: &mut Harness<'_>, probes: &[Probe]) -> Outcome<Vec<Place>> {
-    let ids: BTreeSet<String> = probes.iter().flat_map(|probe| probe.ids.clone()).collect();
+async fn find_in_topics(harness: &mut Harness<'_>, traces: &mut [Trace]) -> Outcome {
     let traffic = harness.environment.traffic().await?;
     let written: BTreeSet<&str> = traffic
         .batches
         .iter()
         .map(|batch| &*batch.partition.topic)
+        .filter(|topic| !is_internal(topic))
         .collect();
-    let mut places = Vec::new();
+    let mut written = Vec::from_iter(written);
+    // The inputs come last, so that an id that is seen in an output is also seen in the stages before it.
+    written.sort_by_key(|topic| harness.plan.feed.topics.contains_key(*topic));
     for topic in written {
-        if !is_internal(topic) && !harness.plan.feed.topics.contains_key(topic) {
-            harness
-                .plan
-                .topics
-                .entry(topic.to_owned())
-                .or_insert(PARTITIONS);
-            places.extend(place_in_topic(
-                topic,
-                &harness.environment.last_records(topic).await?,
-                &ids,
-            ));
+        let topics = &mut harness.plan.topics;
+        topics.entry(topic.to_owned()).or_insert(PARTITIONS);
+        let records = harness.environment.last_records(topic).await?;
+        for trace in traces.iter_mut().filter(|trace| trace.topic != topic) {
+            let place = place_in_topic(topic, &records, &trace.ids);
+            trace
+                .places
+                .extend(place.map(|place| (topic.to_owned(), place)));
         }
     }
-    let mut by_table = BTreeMap::new();
-    for (column, found) in harness
-        .environment
-        .find_columns(&Vec::from_iter(ids))
-        .await?
-    {
-        by_table.entry(column.table.clone()).or_insert(Place {
-            side: Side::Column(column),
-            ids: found.into_iter().collect(),
-        });
+    Ok(())
+}
+
+/// In each table, the first column with an id counts.
+async fn find_in_tables(harness: &Harness<'_>, traces: &mut [Trace]) -> Outcome {
+    for trace in traces {
+        trace.places.retain(|_, place| !place.side.is_store());
+        let ids = Vec::from_iter(trace.ids.iter().cloned());
+        for (column, found) in harness.environment.find_columns(&ids).await? {
+            let table = format!("postgres:{}", column.table);
+            trace.places.entry(table).or_insert(Place {
+                side: Side::Column(column),
+                ids: found.into_iter().collect(),
+            });
+        }
     }
-    places.extend(by_table.into_values());
-    Ok(places)
+    Ok(())
+}
+
+/// The topics that the service has read, and that no guessed rule has as its input.
+pub(crate) fn inputs_without_rule(harness: &Harness<'_>) -> Vec<String> {
+    let plan = &harness.plan;
+    let has_rule = |topic: &str| {
+        plan.options
+            .rules
+            .iter()
+            .any(|rule| plan.input_of(rule) == Some(topic))
+    };
+    let read = harness.activity.newest_readers.keys();
+    read.map(ToString::to_string)
+        .filter(|topic| plan.has_guessed_rules && may_be_input(topic) && !has_rule(topic))
+        .collect()
 }
 
 /// The table `[crash-test]` of `chronik.toml` with the feed's topics and the rules.

@@ -18,8 +18,15 @@ CONSUMER = {
     "isolation.level": "read_uncommitted" if MISTAKE == "dirty-read" else "read_committed",
 }
 PRODUCER = {"acks": 0 if MISTAKE == "no-acks" else "all"}
+
+
+def exit_if_fatal(error):
+    if error.fatal():
+        os._exit(1)
+
+
 if "in-order" in sys.argv and MISTAKE != "no-idempotence":
-    PRODUCER |= {"enable.idempotence": True, "enable.gapless.guarantee": True}
+    PRODUCER |= {"enable.idempotence": True, "enable.gapless.guarantee": True, "error_cb": exit_if_fatal}
 
 
 def charge(order):

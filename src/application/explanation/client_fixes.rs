@@ -130,7 +130,7 @@ pub(super) const CLIENT_FIXES: &[(Library, ClientChange, &str)] = &[
     (
         Library::Librdkafka,
         ClientChange::Idempotence,
-        "Set `enable.idempotence=true`. Also set `enable.gapless.guarantee=true`, or later messages overtake one that has failed for good.",
+        "Set `enable.idempotence=true`. Also set `enable.gapless.guarantee=true`, so that no message overtakes one that has failed for good. Such a failure is then a fatal error. Exit when `error_cb` reports one, because `flush()` may never return.",
     ),
     (
         Library::Librdkafka,

@@ -66,6 +66,11 @@ pub(super) fn fault_step(participants: Participants<'_>, period: &FaultPeriod) -
     let by_test = |action: &str| step_at(period.began, Participant::test(), action).to(kafka());
     Some(match &period.fault {
         Fault::Application(fault) => return service_step(participants, period, *fault),
+        // Kafka has executed the request, so another step may show it already.
+        Fault::Client(client) if let ClientEffect::HoldResponses(api) = client.effect => {
+            let action = format!("holds back the response to {}", request_name(api));
+            by_test(&action).to(participants.service_at(period.began))
+        }
         Fault::Client(client) if let Some(api) = hit_api(&client.effect) => {
             let sender = participants.service_at(period.began);
             let action = format!(
@@ -117,7 +122,6 @@ fn describe_outcome(effect: &ClientEffect) -> Option<String> {
         }
         ClientEffect::Fail(_, error) => format!(", and gets {}", ErrorCode(error.code).name()),
         ClientEffect::LoseResponse(_) => "; the test drops the response".into(),
-        ClientEffect::HoldResponses(_) => "; the test holds back the response".into(),
         ClientEffect::HoldWrites(topic) => format!(" to {topic}; the test holds it back"),
         ClientEffect::DeliverLate(_) => "; the test delays it until after its retry".into(),
         _ => "; the test holds it back".into(),

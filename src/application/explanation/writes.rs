@@ -169,7 +169,16 @@ pub(super) fn failed_batch(participants: Participants<'_>, batch: &SentBatch) ->
     };
     let is_noticed = error.is_some() || !has_ended_with_service(traffic, sent, batch.ended);
     let sends = format!("sends a batch to {}", batch.partition.topic);
+    // The step of the hold has shown that the service sent the batch.
+    let was_just_released = produce_holds(traffic)
+        .filter_map(|hold| hold.ended)
+        .any(|ended| ended.abs_diff(batch.sent) < MIN_HOLD);
     let action = match error {
+        Some(code) if was_just_released => Some(format!(
+            "gets {} for a batch to {}",
+            ErrorCode(code).name(),
+            batch.partition.topic
+        )),
         Some(code) => Some(format!("{sends}, and gets {}", ErrorCode(code).name())),
         None if is_held => is_noticed.then(|| "stops waiting for the response".into()),
         None => Some(format!("{sends}, and gets no response")),

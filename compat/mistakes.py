@@ -41,6 +41,8 @@ TRANSACTION_MISTAKES = {
     "skips-aborted": "produce-outage",
     "skips-then-exits": "produce-outage",
 }
+# The exit codes for the variants of billing_two_inputs.py.
+TWO_INPUTS = {"merges": 0, "drops-web": 1, "joins": 0, "slow-merges": 0, "slow-drops-web": 1, "slow-joins": 0}
 
 
 class Mistake(NamedTuple):
@@ -200,9 +202,35 @@ def two_stages(binary, variant, expected):
 
 def two_inputs(binary, variant, expected):
     """The outputs for one input must not hide the losses of the other, and a join must still find its partners."""
-    rules = "--expect=shop -> invoices", "--expect=web -> invoices"
+    rules = "--expect=shop => invoices", "--expect=web => invoices"
     code, data = only_round(binary, "billing_two_inputs.py", variant, *rules, "--only=no-fault")
     assert code == expected, data["text"]
+
+
+def input_without_rule(binary, variant, expected):
+    """The outputs for `shop` must not hide the losses of `web`, although only `web` has a rule."""
+    options = "--feed=shop", "--feed=web", "--expect=web => invoices", "--only=no-fault"
+    code, data = only_round(binary, "billing_two_inputs.py", variant, *options)
+    assert code == expected, data["text"]
+
+
+def outage_of_each_input(binary, variant, expected):
+    """The exit for a record of `shop` must not hide that the service skips a record of `web`."""
+    options = "--expect=shop -> invoices", "--expect=web -> invoices", "--only=produce-outage"
+    _, data = only_round(binary, "billing_two_inputs.py", variant, *options)
+    assert [result["result"] for result in data["rounds"]] == ["pass", expected], data["text"]
+
+
+def left_join(binary):
+    """No output depends on `web`, so a rule for it cannot be tested. The hint must lead to a verdict."""
+    program = command(PROGRAMS / "services/billing_two_inputs.py")
+    options = "--feed=shop", "--feed=web", "--expect=shop -> invoices", "--only=no-fault"
+    with tempfile.TemporaryDirectory(prefix="compat-") as folder:
+        words = [binary, "crash-test", *options, "--expect=web -> invoices", "--", *program, "left-joins"]
+        result = subprocess.run(words, cwd=folder, capture_output=True, text=True, timeout=600)
+    assert result.returncode == 5 and "only to the main input" in result.stderr, result.stdout + result.stderr
+    code, data = only_round(binary, "billing_two_inputs.py", "left-joins", *options)
+    assert code == 0, data["text"]
 
 
 def transaction_error(binary, mistake, round_name):
@@ -228,7 +256,14 @@ def cases(binary):
         yield f"fallback/expires run {number}", partial(expired_consumer, binary)
         for variant, expected in ("correct", 0), ("orders", 1), ("priced", 1):
             yield f"two-stages/{variant} run {number}", partial(two_stages, binary, variant, expected)
-        for variant, expected in ("merges", 0), ("drops-web", 1), ("joins", 0):
+        for variant, expected in TWO_INPUTS.items():
             yield f"two-inputs/{variant} run {number}", partial(two_inputs, binary, variant, expected)
+        for variant in "merges", "drops-web", "joins":
+            case = partial(input_without_rule, binary, variant, TWO_INPUTS[variant])
+            yield f"two-inputs/{variant} with one rule run {number}", case
+        for variant, expected in ("merges", "pass"), ("skips-web", "fail"):
+            case = partial(outage_of_each_input, binary, variant, expected)
+            yield f"two-inputs/{variant} in an outage run {number}", case
+        yield f"two-inputs/left-joins run {number}", partial(left_join, binary)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

@@ -57,7 +57,7 @@ pub(crate) fn regular_outputs(rule: &Rule) -> Vec<&Side> {
     regular
 }
 
-fn is_named_for_dead_letters(side: &Side) -> bool {
+pub(crate) fn is_named_for_dead_letters(side: &Side) -> bool {
     match side {
         Side::Topic(name) => names_dead_letters(name),
         Side::Column(column) => names_dead_letters(&column.table),

@@ -19,6 +19,7 @@ mod outcome;
 mod postgres;
 pub mod report;
 pub mod round;
+mod rule_graph;
 pub mod run;
 mod service_history;
 #[cfg(test)]

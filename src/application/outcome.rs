@@ -29,8 +29,8 @@ pub struct Topics {
     pub bad_inputs: BTreeMap<Partition, BTreeSet<i64>>,
     /// Whether one of those is unreadable. Its output may have any id, or none.
     pub has_unreadable_input: bool,
-    /// The offsets of inputs that no rule counts, because `crash-test` has deleted them unread, or has used them to guess
-    /// the rule.
+    /// The offsets of inputs that no rule counts, because `crash-test` has deleted them unread, has used them to guess
+    /// the rule or to choose the ids, or has started over.
     #[serde(default)]
     pub ignored_inputs: BTreeMap<Partition, Vec<Range<i64>>>,
     /// The end of each log when `crash-test` last saw an output for every input. An earlier record without an id cannot be
@@ -43,9 +43,19 @@ pub struct Topics {
     /// The inputs of rules whose id is that of several events, such as "created" and "paid". Only the last event counts.
     #[serde(default)]
     pub shared_ids: BTreeSet<Side>,
-    /// Whether `crash-test` has seen that the service writes an output only if several inputs have the same id.
     #[serde(default)]
-    pub has_joined_inputs: bool,
+    pub input_relation: InputRelation,
+}
+
+/// What `crash-test` has found out about a service with several inputs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InputRelation {
+    #[default]
+    Unknown,
+    /// The output of a rule also gets the ids of an input that has no rule, or whose rule names that output in another way.
+    MergedWithUnknownInput,
+    /// A rule finds no output for an id that only other inputs have, so equal ids hide no loss.
+    NotMerged,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,6 +1,6 @@
 //! Finds the input and the output records of a rule by their ids.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 
 use chronik_supervisor::traffic::Partition;
@@ -9,7 +9,9 @@ use uuid::Uuid;
 
 use super::record_times::{AckedBatches, RecordTimes};
 use crate::Recording;
-use crate::outcome::{BatchState, Listing, Topics};
+use crate::late_output::is_named_for_dead_letters;
+use crate::outcome::{BatchState, InputRelation, Listing, Topics};
+use crate::rule_graph::RuleGraph;
 use chronik_model::rule::{Rule, Side};
 
 /// A finding shows this many characters of an id.
@@ -70,6 +72,8 @@ pub(crate) struct Occurrences<'a> {
     pub committed: OccurrencesById<'a>,
     pub open: OccurrencesById<'a>,
     pub aborted: OccurrencesById<'a>,
+    /// The ids of the records that no rule counts. See [`Topics::counts`].
+    pub ignored: HashSet<RecordId<'a>>,
     /// The number of committed records without an id, except tombstones and those before [`Topics::settled_ends`].
     pub unreadable: u64,
     pub lacks_records: bool,
@@ -106,11 +110,17 @@ impl<'a> Occurrences<'a> {
         all
     }
 
-    /// Whether a record has this id, whatever the state of its transaction is.
+    /// Whether a record has this id, even one that is ignored, open or aborted.
     pub(crate) fn contains(&self, id: RecordId<'a>) -> bool {
-        [&self.committed, &self.open, &self.aborted]
-            .iter()
-            .any(|by_id| by_id.contains_key(&id))
+        self.ignored.contains(&id)
+            || [&self.committed, &self.open, &self.aborted]
+                .iter()
+                .any(|by_id| by_id.contains_key(&id))
+    }
+
+    /// The number of committed records with this id.
+    fn count(&self, id: &RecordId<'a>) -> usize {
+        self.committed.get(id).map_or(0, Vec::len)
     }
 
     fn add_log(&mut self, side: &Side, partition: &'a Partition, topics: &'a Topics) {
@@ -127,10 +137,10 @@ impl<'a> Occurrences<'a> {
                 BatchState::Aborted => &mut self.aborted,
             };
             for record in &batch.records {
+                let id_text = record.ids.get(index).and_then(Option::as_deref);
                 if !topics.counts(partition, record.offset) {
-                    continue;
-                }
-                if let Some(Some(id_text)) = record.ids.get(index) {
+                    self.ignored.extend(id_text.map(RecordId::parse));
+                } else if let Some(id_text) = id_text {
                     let id = RecordId::parse(id_text);
                     by_id.entry(id).or_default().push(Occurrence {
                         id,
@@ -216,59 +226,65 @@ impl<'a> Matching<'a> {
             })
     }
 
-    /// The input of another rule that has the same ids, and whose outputs go to the same place. An output for one of the
-    /// two inputs then hides a loss in the other. That does not apply to a join, which writes one output for both.
+    /// Returns another rule's input that has the same ids and the same output, so that an output for one input can hide a
+    /// loss in the other. See [`Self::can_hide_loss`] for how a join is told from a merge.
     pub(crate) fn merged_input(&self) -> Option<&'a Side> {
-        if self.topics.has_joined_inputs {
-            return None;
-        }
-        let rule = self.rule;
+        let graph = self.rule_graph();
         let is_merged = |other: &&Rule| {
             // A record that has gone to a retry topic is one input, although two rules count it.
-            let is_detour =
-                rule.outputs.contains(&other.input) || other.outputs.contains(&rule.input);
-            let mut shared = rule
-                .outputs
-                .iter()
-                .filter(|side| other.outputs.contains(side));
-            !is_detour && shared.any(|output| self.has_output_for_both(&other.input, output))
+            !graph.is_on_same_path(self.rule, other)
+                && self.rule.outputs.iter().any(|output| {
+                    graph.is_output_of(output, other) && self.can_hide_loss(other, output)
+                })
         };
-        self.rules_with_same_output()
-            .find(is_merged)
-            .map(|other| &other.input)
+        let others = graph.rules_with_shared_output(self.rule);
+        others.into_iter().find(is_merged).map(|other| &other.input)
     }
 
-    /// The inputs of the other rules that lead to one of this rule's outputs.
+    /// The inputs of the other rules that may lead to one of this rule's outputs.
     pub(crate) fn other_inputs(&self) -> Occurrences<'a> {
-        let sides: Vec<_> = self
-            .rules_with_same_output()
-            .map(|other| other.input.clone())
-            .collect();
+        let others = self.rule_graph().rules_with_shared_output(self.rule);
+        let sides: Vec<_> = others.iter().map(|other| other.input.clone()).collect();
         Occurrences::new(&sides, self.topics)
     }
 
-    fn rules_with_same_output(&self) -> impl Iterator<Item = &'a Rule> {
-        let rule = self.rule;
-        self.recording.options.rules.iter().filter(move |other| {
-            other.input != rule.input
-                && rule.amount.or(other.amount).is_none()
-                && other.outputs.iter().any(|side| rule.outputs.contains(side))
-        })
+    /// Whether the last input of the last partition has an output. True without any input.
+    pub(crate) fn has_last_output(&self) -> bool {
+        let last = self.inputs.committed.last();
+        last.is_none_or(|(id, _)| self.outputs.committed.contains_key(id))
     }
 
-    /// Whether `output` has most of the ids twice that are both in this rule's input and in `other_input`.
-    fn has_output_for_both(&self, other_input: &Side, output: &Side) -> bool {
-        let other = Occurrences::new(std::slice::from_ref(other_input), self.topics);
+    fn rule_graph(&self) -> RuleGraph<'a> {
+        let topics = self.topics.logs.keys().map(|partition| &*partition.topic);
+        RuleGraph::new(&self.recording.options.rules, topics)
+    }
+
+    /// Whether a record in `output`, which both rules name, can hide a loss in one of the two inputs.
+    ///
+    /// A merge writes most shared ids twice, and a join writes them once. A store with a unique key hides that difference,
+    /// so a store counts as merged unless `crash-test` has proven otherwise. A dead letter can hide a loss in any service, if it
+    /// is the only output for the records of both inputs. With `=>`, it also looks like a duplicate for the other input.
+    fn can_hide_loss(&self, other: &Rule, output: &Side) -> bool {
+        let other_inputs = Occurrences::new(std::slice::from_ref(&other.input), self.topics);
         let outputs = Occurrences::new(std::slice::from_ref(output), self.topics);
-        let copies: Vec<_> = self
+        let mut shared_ids = self
             .inputs
             .committed
             .keys()
-            .filter(|id| other.committed.contains_key(*id))
-            .filter_map(|id| Some(outputs.committed.get(id)?.len()))
-            .take(MERGE_SAMPLE_SIZE)
-            .collect();
-        2 * copies.iter().filter(|count| **count > 1).count() > MERGE_SAMPLE_SIZE
+            .filter(|id| other_inputs.count(id) > 0 && outputs.count(id) > 0);
+        if self.rule.outputs.len() > 1 && is_named_for_dead_letters(output) {
+            let other_outputs = Occurrences::new(&other.outputs, self.topics);
+            return shared_ids.any(|id| {
+                self.rule.exactly_once
+                    || (self.outputs.count(id) == 1 && other_outputs.count(id) == 1)
+            });
+        }
+        let sample: Vec<_> = shared_ids.take(MERGE_SAMPLE_SIZE).collect();
+        if sample.is_empty() || self.topics.input_relation == InputRelation::NotMerged {
+            return false;
+        }
+        let repeated = sample.iter().filter(|id| outputs.count(id) > 1).count();
+        output.is_store() || 2 * repeated > sample.len()
     }
 
     /// The number of committed input records that are compared with the application's output. Records are matched by

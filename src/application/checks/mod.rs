@@ -104,6 +104,7 @@ pub(crate) fn check_rule<'a>(matching: &Matching<'a>) -> Vec<RuleProblem<'a>> {
     }
     let mut problems = missing_output::check(matching);
     problems.extend(counts::find_duplicates(matching));
+    problems.extend(counts::find_several_outputs(matching));
     problems.extend(counts::find_orphan_outputs(matching));
     problems.extend(order::check(matching));
     problems.extend(early_commit::check(matching));

@@ -38,6 +38,8 @@ pub(crate) enum RuleProblem<'a> {
     InOpenTransaction(Vec<Occurrence<'a>>),
     /// The first and the last output of each id.
     Repeated(Vec<[Occurrence<'a>; 2]>),
+    /// A service with several inputs writes most ids more than once, so the rule can miss the loss of one such output.
+    SeveralOutputs,
     WithoutInput(Vec<Occurrence<'a>>),
     OfAbortedInput(Vec<Occurrence<'a>>),
     /// Each pair has the order of its inputs.

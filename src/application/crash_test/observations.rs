@@ -25,6 +25,8 @@ pub struct Observations {
     pub used_dependencies: Vec<UsedDependency>,
     pub refusals: Vec<DependencyRefusal>,
     pub inputs: Vec<ObservedInput>,
+    /// The inputs that get different ids, because they lead to the same output.
+    pub separate_inputs: BTreeSet<String>,
     /// The fields of the samples that get a new number in each copy, as `TOPIC.FIELD`.
     pub numbered_fields: BTreeSet<String>,
     /// The topics to which the service has written, without those of its framework.
@@ -115,6 +117,7 @@ impl Observations {
                 .collect(),
             refusals: refusals(harness).collect(),
             inputs: inputs(harness, traffic).collect(),
+            separate_inputs: harness.feed_state().separate_topics.clone(),
             numbered_fields: harness.feed_state().numbered_fields(),
             example_records: example_records(harness, topics).await,
             written_topics,

@@ -66,7 +66,7 @@ pub(super) fn fault_step(participants: Participants<'_>, period: &FaultPeriod) -
     let by_test = |action: &str| step_at(period.began, Participant::test(), action).to(kafka());
     Some(match &period.fault {
         Fault::Application(fault) => return service_step(participants, period, *fault),
-        // Kafka has executed the request, so another step may show it already.
+        // Kafka has executed the request, so the request may have its own step. This step shows only the held response.
         Fault::Client(client) if let ClientEffect::HoldResponses(api) = client.effect => {
             let action = format!("holds back the response to {}", request_name(api));
             by_test(&action).to(participants.service_at(period.began))

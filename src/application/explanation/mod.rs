@@ -167,7 +167,9 @@ fn analyze<'a>(
                 ..wrong_output::explain_amount(matching, *totals, input)
             }))
         }
-        RuleProblem::InOpenTransaction(_) | RuleProblem::Undecided(_) => Box::new(empty()),
+        RuleProblem::InOpenTransaction(_)
+        | RuleProblem::SeveralOutputs
+        | RuleProblem::Undecided(_) => Box::new(empty()),
     }
 }
 

@@ -169,7 +169,7 @@ pub(super) fn failed_batch(participants: Participants<'_>, batch: &SentBatch) ->
     };
     let is_noticed = error.is_some() || !has_ended_with_service(traffic, sent, batch.ended);
     let sends = format!("sends a batch to {}", batch.partition.topic);
-    // The step of the hold has shown that the service sent the batch.
+    // The step for the hold already says that the service sent this batch, so this step shows only the error.
     let was_just_released = produce_holds(traffic)
         .filter_map(|hold| hold.ended)
         .any(|ended| ended.abs_diff(batch.sent) < MIN_HOLD);

@@ -83,6 +83,27 @@ impl<'a> ClientTraffic<'a> {
             .map_or(Duration::ZERO, |fetch| fetch.at)
     }
 
+    /// Whether the client has gone on fetching since `time`, but has left out a partition that it fetched before and that has
+    /// new records.
+    pub(super) fn has_left_out_partition_since(&self, time: Duration) -> bool {
+        let fetches = &self.traffic().fetches;
+        let is_left_out = |partition: &Partition, log_end: i64| {
+            let last = fetches.iter().rfind(|fetch| fetch.partition == *partition);
+            last.is_some_and(|last| {
+                last.client == self.index && last.at < time && last.offsets.end < log_end
+            })
+        };
+        fetches
+            .iter()
+            .any(|fetch| fetch.client == self.index && fetch.at > time)
+            && self
+                .recording
+                .topics
+                .logs
+                .iter()
+                .any(|(partition, log)| is_left_out(partition, log.end))
+    }
+
     pub(super) fn has_succeeded_since(&self, api: FaultApi, time: Duration) -> bool {
         self.client()
             .last_success

@@ -96,21 +96,29 @@ pub(super) fn resets_during_open_transaction(own: &ClientTraffic<'_>) -> Option<
 }
 
 pub(super) fn abandons_offset_fetch(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {
-    let refusal = own.refusals(FaultApi::OffsetFetch).next_back()?;
-    let is_moved = [
+    let moved_errors = [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorNotAvailable,
-    ]
-    .iter()
-    .any(|error| error.code() == refusal.code);
+    ];
+    let refusal = own.refusals(FaultApi::OffsetFetch).rfind(|refusal| {
+        moved_errors
+            .iter()
+            .any(|error| error.code() == refusal.code)
+    })?;
+    let has_asked_again = own.has_succeeded_since(FaultApi::OffsetFetch, refusal.at)
+        || own
+            .refusals(FaultApi::OffsetFetch)
+            .any(|later| later.at > refusal.at);
+    // The consumers of a service often share their client id, so a later request may be that of another consumer.
+    let lacks_offsets = !has_asked_again || own.has_left_out_partition_since(refusal.at);
     let is_abandoned = own.has_succeeded_since(FaultApi::FindCoordinator, refusal.at)
-        && !own.has_succeeded_since(FaultApi::OffsetFetch, refusal.at)
+        && lacks_offsets
         && own.is_stalled(refusal.at, RETRY_TIMEOUT);
     let event = format!(
         "its OffsetFetch got {}; it found the coordinator again, but did not repeat the request",
         ErrorCode(refusal.code).name()
     );
-    (is_moved && is_abandoned).then(|| SignatureMatch::new(refusal.at, &event))
+    is_abandoned.then(|| SignatureMatch::new(refusal.at, &event))
 }
 
 pub(super) fn keeps_dead_coordinator(own: &ClientTraffic<'_>) -> Option<SignatureMatch> {

@@ -50,6 +50,11 @@ pub(super) fn describe<'a>(matching: &'a Matching<'a>, problem: &'a RuleProblem<
         RuleProblem::Repeated(outputs) => {
             about(FindingKind::RepeatedOutput, outputs.len(), &format!("more than once in {output}"))
         }
+        RuleProblem::SeveralOutputs => {
+            let message = format!("most ids occur more than once in {output}, so an output for another input can hide a loss");
+            Finding::new(FindingKind::NotTested, &matching.rule.to_string(), message)
+                .detail("compare a field that only the outputs for this input have, or write an exec:COMMAND that prints only their ids")
+        }
         RuleProblem::WithoutInput(outputs) => without_input(matching, FindingKind::UnexpectedOutput, outputs),
         RuleProblem::OfAbortedInput(outputs) => of_aborted_input(matching, outputs),
         RuleProblem::OutOfOrder(outputs) => about(FindingKind::OutOfOrder, outputs.len(), "out of order"),
@@ -161,6 +166,9 @@ fn undecided(matching: &Matching<'_>, doubt: Doubt) -> Finding {
         Doubt::ManualChange => finding
             .detail("repeat the test without that change")
             .detail("if the cluster keeps its data, it remembers the change until `chronik-dev reset`, which deletes all topics"),
+        Doubt::SharedOutput => finding
+            .detail("if the service joins the two inputs, keep only the rule of the main input")
+            .detail("otherwise give the inputs different ids, or write each rule with an exec:COMMAND that prints only the ids from its own input"),
         _ => finding,
     }
 }
@@ -202,7 +210,7 @@ fn reason(matching: &Matching<'_>, doubt: Doubt) -> String {
             "{input} repeats ids, so a duplicate can hide a loss: compare a unique TOPIC.FIELD"
         ),
         Doubt::SharedOutput => format!(
-            "{input} and {} have the same ids, so in {output} a record of one can hide a loss of the other: write each rule with an exec:COMMAND that prints only the ids from its own input; if the service joins the two inputs, keep only one of the rules",
+            "{input} and {} have the same ids, so an output in {output} for one input can hide a loss in the other",
             matching.merged_input().map_or_default(ToString::to_string)
         ),
         Doubt::NoNumber => format!("{input} or {output} has a value that is not a number"),

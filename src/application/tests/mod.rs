@@ -6,6 +6,7 @@ mod denials;
 mod explanations;
 mod recovery;
 mod rules;
+mod shared_outputs;
 
 use chronik_model::NodeId;
 use chronik_protocol::records::Record;
@@ -49,7 +50,7 @@ fn run() -> Run {
         groups: ["billing".into()].into(),
         ..Client::default()
     };
-    let logs = ["in", "out", "dead"].map(|topic| {
+    let logs = ["in", "web", "out", "dead"].map(|topic| {
         (
             partition(topic),
             PartitionLog::new(topic.parse().into_iter()),

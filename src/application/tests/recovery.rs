@@ -250,6 +250,18 @@ fn a_stall_is_a_defect_of_the_library_only_with_its_release_and_its_requests() {
         .succeeded(FaultApi::OffsetFetch)
         .alive_for(5)
         .finds(&[Pending]);
+    // A second consumer with the same client id gets its offsets, and reads another topic.
+    refused("librdkafka 2.16.0")
+        .stored("in", "c")
+        .refused(
+            FaultApi::OffsetFetch,
+            ResponseError::CoordinatorLoadInProgress,
+        )
+        .succeeded(FaultApi::OffsetFetch)
+        .fetched(0, 0)
+        .with(|run| run.traffic.fetches.last_mut().unwrap().partition = partition("web"))
+        .alive_for(5)
+        .finds(&[Pending, LibraryDefect]);
     refused("librdkafka 2.16.0")
         .fault(APP_KILL)
         .alive_for(5)

@@ -245,26 +245,6 @@ fn the_checker_finds_missing_and_repeated_output_in_recordings_of_buggy_applicat
 }
 
 #[test]
-fn the_check_is_unknown_if_two_merged_inputs_have_the_same_ids() {
-    let with = |arrow: &str, other_input, outputs| {
-        run()
-            .expect(&format!("in {arrow} out"))
-            .expect(&format!("dead {arrow} out"))
-            .stored("in", "abcdef")
-            .stored("dead", other_input)
-            .fetched(0, 6)
-            .acked(outputs)
-            .committed(6)
-    };
-    for arrow in ["->", "=>"] {
-        with(arrow, "abcdef", "abcdefabcdef").finds(&[Undecided, Undecided]);
-        with(arrow, "uvwxyz", "abcdefuvwxyz").finds(&[]);
-        // A join writes one output for both inputs.
-        with(arrow, "abcdef", "abcdef").finds(&[]);
-    }
-}
-
-#[test]
 fn the_checker_accepts_duplicates_in_the_intermediate_topic_of_a_pipeline() {
     let second = || fetched_two("out -> dead").acked("aba").stored("dead", "ab");
     second().finds(&[Undecided]);

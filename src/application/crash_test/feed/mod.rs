@@ -50,7 +50,7 @@ impl FeedPlan {
 }
 
 /// The records that each input topic gets. All topics get the same numbers, so that a join finds matching records, unless
-/// [`Feed::separate`] says otherwise.
+/// they are among [`Feed::separate_topics`].
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Input {
     Records(u64),
@@ -91,9 +91,15 @@ pub(super) struct Feed {
     command: Option<FeedCommand>,
     /// The last number that was given to a record.
     pub last: u64,
-    /// The topics that get no number that another one of them gets.
-    separate_topics: Vec<String>,
-    /// The numbers of the last [`Input::OnePerPartition`], by the topics that have got them.
+    /// How many numbers an input has got so far.
+    pub numbers_per_input: u64,
+    /// No two of these topics get the same number.
+    pub separate_topics: BTreeSet<String>,
+    /// The service processes each of these topics without the records of the others.
+    pub independent_topics: BTreeSet<String>,
+    /// While this is set, the other independent topics get no records.
+    pub only_input: Option<String>,
+    /// The numbers of the last [`Input::OnePerPartition`], for each set of topics that get the same numbers.
     last_per_partition: BTreeMap<BTreeSet<String>, Vec<u64>>,
 }
 
@@ -133,12 +139,14 @@ impl Feed {
     /// [`Self::run_command`] writes the records. Fails if a sample does not fit the schema of its topic.
     pub(super) fn next_records(&mut self, input: Input) -> Result<Vec<FedRecord>, EncodeError> {
         let mut records = Vec::new();
-        // With a fixed order, two separate topics would each get every second number, and so only every second sample.
-        if !self.separate_topics.is_empty() {
-            self.separate_topics.rotate_left(1);
-        }
+        let mut count = 0;
         for recipients in self.recipient_sets() {
-            for number in self.take_numbers(input, &recipients) {
+            if !self.separate_topics.is_empty() {
+                self.skip_to_next_sample(&recipients);
+            }
+            let numbers = self.take_numbers(input, &recipients);
+            count = numbers.len() as u64;
+            for number in numbers {
                 for topic in self
                     .topics
                     .iter()
@@ -151,39 +159,20 @@ impl Feed {
                 }
             }
         }
+        self.numbers_per_input += count;
         Ok(records)
     }
 
-    /// From now on, no two of `topics` get the same number.
-    pub(super) fn separate(&mut self, topics: BTreeSet<String>) {
-        self.separate_topics = Vec::from_iter(topics);
-    }
-
-    /// Lets the separate topics in `joined` get all numbers again. Returns the records that they have missed in the last
-    /// [`Input::OnePerPartition`]. Fails as [`Self::next_records`] does.
-    pub(super) fn end_separation(
-        &mut self,
-        joined: &BTreeSet<String>,
-    ) -> Result<Vec<FedRecord>, EncodeError> {
-        let mut records = Vec::new();
-        for (recipients, numbers) in std::mem::take(&mut self.last_per_partition) {
-            let has_missed = |topic: &&FedTopic| {
-                joined.contains(&topic.name) && !recipients.contains(&topic.name)
-            };
-            for topic in self.topics.iter().filter(has_missed) {
-                for number in &numbers {
-                    records.extend(topic.records(*number)?);
-                }
-            }
-        }
-        self.separate_topics.retain(|topic| !joined.contains(topic));
-        Ok(records)
-    }
-
-    /// The sets of topics that get the same numbers. Each set has one of the separate topics, and all other topics.
+    /// The sets of topics that get the same numbers. Each set has one of the separate topics, and all other topics. With
+    /// [`Self::only_input`], there is one set.
     fn recipient_sets(&self) -> Vec<BTreeSet<String>> {
         let mut common: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         common.retain(|name| !self.separate_topics.contains(name));
+        if let Some(input) = &self.only_input {
+            common.retain(|name| !self.independent_topics.contains(name));
+            common.insert(input.clone());
+            return vec![common];
+        }
         if self.separate_topics.is_empty() {
             return vec![common];
         }
@@ -191,6 +180,19 @@ impl Feed {
             .iter()
             .map(|own| common.iter().chain([own]).cloned().collect())
             .collect()
+    }
+
+    /// A number decides the sample and the key of its record. The numbers of a separate topic have gaps, so without this
+    /// skip it would get only some of its samples and keys.
+    fn skip_to_next_sample(&mut self, recipients: &BTreeSet<String>) {
+        let lengths: BTreeSet<u64> = self
+            .topics
+            .iter()
+            .filter(|topic| recipients.contains(&topic.name))
+            .flat_map(FedTopic::cycle_lengths)
+            .collect();
+        let period: u64 = lengths.into_iter().product();
+        self.last += (self.numbers_per_input % period + period - self.last % period) % period;
     }
 
     /// The numbers between the returned ones are never used.
@@ -307,4 +309,36 @@ pub(crate) fn likely_id_field(topic: &str, lines: &[String]) -> Option<String> {
                 .map(|name| format!("{name}.id")),
         )
         .find(|name| sample.field(name).is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn separate_topics_get_different_numbers_and_each_gets_all_its_samples() {
+        let samples = ["a", "b", "c", "d"].map(|kind| format!(r#"{{"kind":"{kind}"}}"#));
+        let names = ["shop", "web"];
+        let mut feed = Feed::default();
+        for name in names {
+            let format = TopicFormat {
+                partitions: 3,
+                encoder: Encoder::default(),
+            };
+            feed.add_topic(name, &samples, &[], format);
+        }
+        feed.separate_topics = names.map(String::from).into();
+
+        let records: Vec<_> = (0..4)
+            .flat_map(|_| feed.next_records(Input::Records(1)).unwrap())
+            .collect();
+
+        let keys: BTreeSet<_> = records.iter().map(|fed| &fed.record.key).collect();
+        let kinds: BTreeSet<_> = records
+            .iter()
+            .map(|fed| (&fed.partition.topic, &fed.record.value))
+            .collect();
+        assert_eq!([keys.len(), kinds.len()], [8, 8]);
+        assert_eq!(feed.numbers_per_input, 4);
+    }
 }

@@ -98,6 +98,11 @@ impl FedTopic {
             && field.is_none_or(|path| self.entity_fields.iter().any(|shared| shared == path))
     }
 
+    /// After how many numbers the samples repeat, and after how many the keys do. Each is 1 if there are none to repeat.
+    pub(super) fn cycle_lengths(&self) -> [u64; 2] {
+        [self.samples.len(), self.key_numbers.len()].map(|length| length.max(1) as u64)
+    }
+
     fn most_events(&self) -> u64 {
         self.samples
             .iter()

@@ -6,8 +6,8 @@ use std::time::Duration;
 use chronik_model::rule::{Rule, Side};
 use tokio::time::Instant;
 
+use super::input_trial::choose_ids_of_inputs;
 use super::requested_topics::NewTopics;
-use super::shared_outputs::separate_merged_inputs;
 use super::{Harness, Load, guess};
 use crate::CheckError;
 use crate::crash_test::checker::Checker;
@@ -64,7 +64,7 @@ pub(crate) async fn first_start(harness: &mut Harness<'_>) -> Outcome {
     } else {
         prepare_feed(harness, 1).await?;
     }
-    separate_merged_inputs(harness).await
+    choose_ids_of_inputs(harness).await
 }
 
 async fn guess_rules(harness: &mut Harness<'_>) -> Outcome {
@@ -106,7 +106,7 @@ async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
     let mut started_at: Option<Instant> = None;
     let mut asked_at = None;
     let mut input_count = 0;
-    let mut all_inputs_at = Instant::now();
+    let mut next_input_deadline = Instant::now();
     while started_at.is_some() || Instant::now() < deadline {
         // A service that is fed over HTTP may connect only for its first output.
         let needs_load = harness.plan.is_fed_without_kafka() && !harness.has_started();
@@ -133,14 +133,14 @@ async fn watch_start(harness: &mut Harness<'_>) -> Outcome<StartOutcome> {
         }
         running?;
         started_at = started_at.or_else(|| has_begun_work(harness).then(Instant::now));
-        let fetched = guess::fetched_inputs(harness).len();
-        if must_guess_inputs(&harness.plan) && fetched > input_count {
-            input_count = fetched;
-            all_inputs_at = Instant::now() + NEXT_INPUT_TIMEOUT;
+        let fetched_count = guess::fetched_inputs(harness).len();
+        if must_guess_inputs(&harness.plan) && fetched_count > input_count {
+            input_count = fetched_count;
+            next_input_deadline = Instant::now() + NEXT_INPUT_TIMEOUT;
         }
         // A moment more shows the other topics that the service needs.
         if let Some(at) = started_at.filter(|at| at.elapsed() >= MOMENT)
-            && Instant::now() >= all_inputs_at.min(deadline)
+            && Instant::now() >= next_input_deadline.min(deadline)
             && (!harness.requested_topics.is_waiting() || Instant::now() >= deadline)
         {
             return Ok(StartOutcome::Started(at));

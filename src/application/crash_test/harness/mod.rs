@@ -16,10 +16,10 @@
 mod check;
 mod first_start;
 mod guess;
+mod input_trial;
 mod recovery;
 mod requested_topics;
 mod service;
-mod shared_outputs;
 mod state;
 
 use std::future::pending;

@@ -78,13 +78,18 @@ impl Harness<'_> {
     /// Restarts the service, and lets it catch up. Later checks ignore all records and traffic up to that point.
     pub(crate) async fn start_over(&mut self) -> Outcome {
         self.kill_and_restart().await?;
+        self.ignore_pending_outputs().await?;
+        self.catch_up().await
+    }
+
+    /// Makes later checks ignore all records so far, and the outputs that the service has yet to write for them.
+    pub(super) async fn ignore_pending_outputs(&mut self) -> Outcome {
         self.ignore_earlier_records().await?;
-        // The service repeats its uncommitted work first, so those outputs precede the outputs of these inputs.
+        // The service does its earlier work first, so those outputs precede the outputs of these inputs.
         self.feed(Input::Burst)?;
         self.wait_for_outputs().await?;
         self.pass_time(Load::Idle, 2 * MOMENT).await?;
-        self.ignore_earlier_records().await?;
-        self.catch_up().await
+        self.ignore_earlier_records().await
     }
 
     pub(super) async fn ignore_earlier_records(&mut self) -> Outcome {

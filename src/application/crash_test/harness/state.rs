@@ -159,6 +159,18 @@ impl Harness<'_> {
         Ok(self.feed.next_records(input)?)
     }
 
+    /// Runs `action`, and feeds none of the other [independent topics](Feed::independent_topics) meanwhile.
+    pub(crate) async fn with_only_input(
+        &mut self,
+        topic: &str,
+        action: impl AsyncFn(&mut Self) -> Outcome,
+    ) -> Outcome {
+        self.feed.only_input = Some(topic.to_owned());
+        let outcome = action(self).await;
+        self.feed.only_input = None;
+        outcome
+    }
+
     /// Makes the rules ignore the inputs from `starts` to the end of what has been read.
     pub(crate) fn ignore_inputs_since(&mut self, starts: &BTreeMap<Partition, i64>) {
         self.checker.ignore_inputs_since(starts);

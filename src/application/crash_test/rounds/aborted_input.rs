@@ -1,5 +1,7 @@
 //! `aborted-input`: each partition ends with aborted records, and then with one committed record after aborted ones.
 
+use std::collections::BTreeSet;
+
 use super::shared::requests::build_backlog;
 use crate::crash_test::environment::TransactionSize;
 use crate::crash_test::error::Outcome;
@@ -26,10 +28,10 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
 /// partition of each topic gets a transaction of `size`.
 async fn hold_fetches_and_abort(harness: &mut Harness<'_>, size: TransactionSize) -> Outcome {
     build_backlog(harness).await?;
-    let topics = harness.plan().feed.topics.len();
+    let mut topics = BTreeSet::new();
     let records = harness.next_records(Input::OnePerPartition)?;
-    for (index, record) in records.iter().enumerate() {
-        let size = if index < topics {
+    for record in &records {
+        let size = if topics.insert(&record.partition.topic) {
             size
         } else {
             TransactionSize::OneRecord

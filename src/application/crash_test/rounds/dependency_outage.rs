@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chronik_supervisor::DependencyFault;
 
-use super::shared::messages::{for_each_dependency, missed_dependency, record_fault};
+use super::shared::messages::{for_each_dependency_and_input, missed_dependency, record_fault};
 use super::shared::outage::{OutageBounds, run_dependency_outage, wait_for_reaction};
 use crate::crash_test::error::Outcome;
 use crate::crash_test::feed::Input;
@@ -18,7 +18,7 @@ use crate::crash_test::harness::{Harness, Load};
 const OUTAGE_UNDER_LOAD: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_dependency(harness, cut_off).await
+    for_each_dependency_and_input(harness, cut_off).await
 }
 
 pub(super) async fn cut_off(harness: &mut Harness<'_>, dependency: usize) -> Outcome {

@@ -1,5 +1,6 @@
 //! `no-fault`: checks the rules without a fault, and measures the pace of the service.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_supervisor::FaultApi;
@@ -21,7 +22,8 @@ const WARM_UP: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     let began = Instant::now();
-    let fed_before = harness.feed_state().last;
+    let fed_before = harness.feed_state().numbers_per_input;
+    let has_committed_before = harness.has_committed();
     // Errors are normal at a start, for example when a migration looks for its table.
     harness
         .relays()
@@ -43,9 +45,15 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     require_regular_outputs(harness)?;
     harness.end_setup();
 
-    let records = (harness.feed_state().last - fed_before) as u32;
+    let records = (harness.feed_state().numbers_per_input - fed_before) as u32;
     harness.profile_mut().time_per_record = began.elapsed().saturating_sub(WARM_UP) / records;
     measure_commit_interval(harness).await?;
+    if has_committed_before {
+        // The first commit came before this round, so the measurement above has missed a part of the interval.
+        let interval = time_between_commits(harness).await?;
+        let profile = harness.profile_mut();
+        profile.commit_interval = profile.commit_interval.max(interval);
+    }
     if !harness.has_committed() {
         // A service that rebalances for ever has fallen behind meanwhile.
         harness.feed(Input::Burst)?;
@@ -95,15 +103,37 @@ async fn measure_commit_interval(harness: &mut Harness<'_>) -> Outcome {
     if waiting.elapsed() < MOMENT {
         // Some services commit their first records at once, and later ones rarely.
         harness.pass_time(Load::Idle, MOMENT).await?;
-        let commits = harness.activity().commits;
-        harness
-            .wait_for("a commit", Load::Steady, |harness| {
-                harness.activity().commits > commits
-            })
-            .await?;
+        wait_for_next_commit(harness).await?;
         harness.profile_mut().commit_interval = waiting.elapsed();
     }
     Ok(())
+}
+
+/// Returns whether a new commit has come in time.
+async fn wait_for_next_commit(harness: &mut Harness<'_>) -> Outcome<bool> {
+    let commits = harness.activity().commits;
+    harness
+        .wait_for("a commit", Load::Steady, |harness| {
+            harness.activity().commits > commits
+        })
+        .await
+}
+
+/// Measures the time between two commits of one partition, because several consumers may commit in turn. Returns zero if
+/// the commits stop.
+async fn time_between_commits(harness: &mut Harness<'_>) -> Outcome<Duration> {
+    let earlier_commits = harness.environment().traffic().await?.commits.len();
+    let deadline = Instant::now() + 2 * harness.wait_limits().for_step();
+    while Instant::now() < deadline && wait_for_next_commit(harness).await? {
+        let traffic = harness.environment().traffic().await?;
+        let mut last_commits = BTreeMap::new();
+        for commit in traffic.commits.iter().skip(earlier_commits) {
+            if let Some(last) = last_commits.insert((&commit.group, &commit.partition), commit.at) {
+                return Ok(commit.at.saturating_sub(last));
+            }
+        }
+    }
+    Ok(Duration::ZERO)
 }
 
 /// Fails if the service has processed nothing, or at most one copy of each sample. That is a problem of the setup: the copies

@@ -12,6 +12,7 @@ use chronik_supervisor::traffic::{IncidentKind, SentBatch, Traffic};
 use chronik_supervisor::{DependencyFault, FaultApi, FaultId, KafkaError};
 
 use super::shared::for_each_acked_output;
+use super::shared::inputs::for_each_input;
 use super::shared::messages::{batch_timeout, record_fault};
 use super::shared::outage::{
     OutageBounds, has_committed_early, kill_after_early_commit, wait_for_reaction, wait_out_backoff,
@@ -105,6 +106,19 @@ impl FailingWrites<'_> {
 }
 
 async fn test_output(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
+    let batch_count = |harness: &Harness<'_>| {
+        let batches = &harness.checker().recording.traffic.batches;
+        let is_to_output =
+            |batch: &&SentBatch| output.is_none_or(|topic| *batch.partition.topic == *topic);
+        batches.iter().filter(is_to_output).count() as u64
+    };
+    for_each_input(harness, batch_count, async |harness| {
+        run_outages(harness, output).await
+    })
+    .await
+}
+
+async fn run_outages(harness: &mut Harness<'_>, output: Option<&str>) -> Outcome {
     let mut pending = vec![FailingWrites {
         output,
         dead_letters: Vec::new(),

@@ -9,7 +9,7 @@ use indexmap::{IndexMap, IndexSet};
 use tokio::sync::oneshot;
 
 use super::shared::messages::{
-    MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency, learn_idle_messages,
+    MAX_MESSAGES, MAX_SAMPLES, batch_timeout, for_each_dependency_and_input, learn_idle_messages,
     record_fault, sweep_was_cut, try_without_tls,
 };
 use super::shared::outage::{OutageBounds, run_dependency_outage, wait_for_reaction};
@@ -20,7 +20,7 @@ use crate::crash_test::harness::{Harness, Load};
 use crate::crash_test::wait_limits::MOMENT;
 
 pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
-    for_each_dependency(harness, test_dependency).await
+    for_each_dependency_and_input(harness, test_dependency).await
 }
 
 async fn test_dependency(harness: &mut Harness<'_>, dependency: usize) -> Outcome {

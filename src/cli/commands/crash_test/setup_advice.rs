@@ -171,6 +171,7 @@ impl SetupAdvice<'_> {
         // A container has reached the cluster under the name that it logs.
         let may_lack_broker = self.has_logged_error() && !self.seen.is_container;
         let mut hints = Vec::from_iter(self.for_logged_broker().filter(|_| may_lack_broker));
+        hints.extend(self.for_join());
         hints.push(as_hint(&lines));
         hints.extend(self.seen.inputs.iter().filter_map(for_unread_partitions));
         hints.extend(rule.map(|rule| match rule.amount {
@@ -183,7 +184,18 @@ impl SetupAdvice<'_> {
     pub(super) fn for_dead_letters(&self) -> Vec<String> {
         let lines = [self.sample_lines(), self.id_lines(), self.schema_lines()].concat();
         let order = "if the records have gone to the regular output, name that output first in the rule; a command that lists dead letters must end with `# dead letters`";
-        vec![as_hint(&lines), order.into()]
+        self.for_join()
+            .into_iter()
+            .chain([as_hint(&lines), order.into()])
+            .collect()
+    }
+
+    fn for_join(&self) -> Option<String> {
+        let inputs = Vec::from_iter(self.seen.separate_inputs.iter().map(String::as_str));
+        (!inputs.is_empty()).then(|| format!(
+            "the test gives different ids to {}, because the output for one input would hide a loss in another. If the service joins inputs by their id, name every input with --feed, but give a rule only to the main input of the join. If each input has its own outputs, let each rule name a field or an exec:COMMAND that has only those",
+            inputs.join(", ")
+        ))
     }
 
     fn sample_lines(&self) -> Vec<String> {

@@ -29,13 +29,13 @@ const RETRY_WORDS: [&str; 3] = ["retry", "dlt", "dlq"];
 const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The wait for the first outputs of a service, which may never come.
-pub(super) struct OutputWait {
+struct OutputWait {
     deadline: Instant,
     commits_before: u64,
 }
 
 impl OutputWait {
-    pub(super) fn begin(harness: &Harness<'_>) -> Self {
+    fn begin(harness: &Harness<'_>) -> Self {
         harness.waiting_for.send_replace("the first outputs".into());
         Self {
             deadline: Instant::now() + BATCH_TIMEOUT.min(harness.plan.timeout),
@@ -43,7 +43,8 @@ impl OutputWait {
         }
     }
 
-    /// Call this when the service has done some work. The rest follows soon, if the service reads all its inputs by now.
+    /// Shortens the wait to the settle time, because the remaining outputs follow soon. Does nothing until the service has
+    /// fetched every input.
     fn note_progress(&mut self, harness: &Harness<'_>) {
         let readers = &harness.activity.newest_readers;
         let mut inputs = harness.plan.feed.topics.keys();
@@ -55,7 +56,7 @@ impl OutputWait {
     }
 
     /// Whether the service seems to be done with the records that it has got.
-    pub(super) fn is_over(&mut self, harness: &Harness<'_>) -> bool {
+    fn is_over(&mut self, harness: &Harness<'_>) -> bool {
         if harness.activity.commits > self.commits_before {
             self.note_progress(harness);
         }
@@ -105,7 +106,9 @@ pub(super) async fn find_rules(harness: &mut Harness<'_>) -> Outcome<u64> {
     }
     let plan = &mut harness.plan;
     for trace in &traces {
-        let is_input = rules.iter().any(|rule| rule.input == trace.input);
+        let is_input = rules
+            .iter()
+            .any(|rule| plan.input_of(rule) == Some(&trace.topic));
         // Records that the test writes to the output of an earlier stage would hide the losses of that stage.
         let is_output = rules
             .iter()

@@ -25,7 +25,7 @@ pub(super) struct Trace {
     /// The part of those records that has the id.
     pub input: Side,
     pub ids: BTreeSet<String>,
-    /// By the name of the topic or the table. The other inputs are among them.
+    /// The places that have these ids, by the name of the topic or the table. A place can be another input.
     pub places: BTreeMap<String, Place>,
 }
 
@@ -76,16 +76,21 @@ fn add_paths(prefix: &str, value: &Value, paths: &mut BTreeSet<String>) {
 
 /// Returns the rules of all inputs, beginning with those of the first stages.
 pub(super) fn choose_rules(traces: &[Trace]) -> Vec<Rule> {
-    let pipeline = Pipeline(traces);
-    let mut ordered = Vec::from_iter(traces);
-    ordered.sort_by_key(|trace| pipeline.sources_of(&trace.topic).count());
-    // A topic for retries is no input of its own. It gets a rule only if the service has used it.
+    // A topic for retries is no input of its own. It counts only if the service has written to it.
     let is_unused_retry_topic = |trace: &Trace| {
         traces.iter().any(|other| !names_dead_letters(&other.topic))
             && names_dead_letters(&trace.topic)
-            && pipeline.sources_of(&trace.topic).next().is_none()
+            && traces
+                .iter()
+                .all(|other| !other.places.contains_key(&trace.topic))
     };
-    ordered.retain(|trace| !is_unused_retry_topic(trace));
+    let used: Vec<_> = traces
+        .iter()
+        .filter(|trace| !is_unused_retry_topic(trace))
+        .collect();
+    let pipeline = Pipeline(&used);
+    let mut ordered = used.clone();
+    ordered.sort_by_key(|trace| pipeline.sources_of(&trace.topic).count());
     ordered
         .into_iter()
         .flat_map(|trace| pipeline.rules_of(trace))
@@ -94,17 +99,18 @@ pub(super) fn choose_rules(traces: &[Trace]) -> Vec<Rule> {
 
 /// The inputs of a service. Some of them may be *later stages*, which the service fills from other inputs.
 #[derive(Clone, Copy)]
-struct Pipeline<'a>(&'a [Trace]);
+struct Pipeline<'a>(&'a [&'a Trace]);
 
 impl<'a> Pipeline<'a> {
     fn input(self, name: &str) -> Option<&'a Trace> {
-        self.0.iter().find(|trace| trace.topic == name)
+        self.0.iter().copied().find(|trace| trace.topic == name)
     }
 
     /// The inputs whose ids have arrived in a topic.
     fn sources_of(self, topic: &str) -> impl Iterator<Item = &'a Trace> {
         self.0
             .iter()
+            .copied()
             .filter(move |trace| trace.places.contains_key(topic))
     }
 
@@ -128,8 +134,8 @@ impl<'a> Pipeline<'a> {
         reached.contains(place)
     }
 
-    /// The places to which the service itself writes the ids of `trace`, without a stage in between. Each has only the ids
-    /// that have taken that way.
+    /// The places that get the ids of `trace` without a stage in between. Each place lists only the ids that have arrived
+    /// there directly.
     fn direct_outputs(self, trace: &Trace) -> Vec<Place> {
         let first_stage = self.first_stage_of(&trace.topic).unwrap_or(trace);
         let mut outputs = Vec::new();
@@ -274,5 +280,7 @@ mod tests {
             rules(&inputs, &[("retry", "2"), ("x", "123")]),
             ["a -> x|retry", "retry -> x"]
         );
+        // The service copies the records of the retry topic back to its input.
+        assert_eq!(rules(&inputs, &[("a.id", "3"), ("x", "123")]), ["a -> x"]);
     }
 }

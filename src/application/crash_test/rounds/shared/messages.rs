@@ -10,6 +10,7 @@ use chronik_model::rule::{Rule, Side};
 use chronik_supervisor::{DependencyFault, ServiceFault};
 use tokio::time::timeout;
 
+use super::inputs::for_each_input;
 use super::message_sweep::MessageSweep;
 use crate::crash_test::dependency::{
     DependencyRelay, HeldMessage, HeldResponse, HoldScope, HoldTarget, Protocol,
@@ -76,6 +77,21 @@ pub(crate) async fn for_each_dependency(
         worst = worst.or_worse(status_so_far(test(harness, dependency).await)?);
     }
     end_with(worst)
+}
+
+/// Like [`for_each_dependency`], and within each dependency [for each input](for_each_input) that uses it.
+pub(crate) async fn for_each_dependency_and_input(
+    harness: &mut Harness<'_>,
+    test: impl AsyncFn(&mut Harness<'_>, usize) -> Outcome,
+) -> Outcome {
+    for_each_dependency(harness, async |harness, dependency| {
+        let messages = |harness: &Harness<'_>| harness.relays()[dependency].message_count();
+        for_each_input(harness, messages, async |harness| {
+            test(harness, dependency).await
+        })
+        .await
+    })
+    .await
 }
 
 /// Like [`at_each_message`], for one dependency. The idle messages must be known.

@@ -1,5 +1,6 @@
 //! The parts that several rounds have in common.
 
+pub(super) mod inputs;
 pub(super) mod instances;
 pub(super) mod message_sweep;
 pub(super) mod messages;

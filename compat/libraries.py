@@ -34,7 +34,7 @@ class Commands:
 @cache
 def python():
     folder = INSTALLED / "library-pytest"
-    pypi("pytest==9.2.0", "pytest-xdist==3.9.0", "confluent-kafka=={}")(folder, "2.16.2")
+    pypi("pytest==9.2.0", "pytest-xdist==3.9.0", "confluent-kafka=={}")(folder, "2.17.0")
     # Without autoload, an installed wheel cannot register the plugin a second time.
     words = ["env", f"PYTHONPATH={folder}:{LIBRARIES}/python", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", sys.executable]
     tests = [*words, "-m", "pytest", "-p", "chronik_dev.pytest_plugin", "-p", "no:cacheprovider"]

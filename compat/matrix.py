@@ -81,7 +81,7 @@ MATRIX = [
     Client(
         "elasticsearch",
         ["8.19.3"],
-        pypi("elasticsearch=={}", "confluent-kafka==2.16.2"),
+        pypi("elasticsearch=={}", "confluent-kafka==2.17.0"),
         whole("elasticsearch_py.py"),
     ),
     Client(

@@ -88,7 +88,7 @@ def tools(binary, folder, database_url):
     """Returns the variables of a user who has chronik-dev, Python's Kafka client, pytest, kcat and PostgreSQL."""
     need("kcat", "kcat")
     packages = INSTALLED / "pages"
-    pypi("pytest==9.2.0", "confluent-kafka=={}")(packages, "2.16.2")
+    pypi("pytest==9.2.0", "confluent-kafka=={}")(packages, "2.17.0")
     programs = folder / ".bin"
     programs.mkdir()
     (programs / "chronik-dev").symlink_to(Path(binary).resolve())

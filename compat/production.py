@@ -25,7 +25,7 @@ def program(source, cluster, **variables):
 
 def with_serializers(source):
     install = pypi("confluent-kafka[avro,json,protobuf]=={}")
-    return install(INSTALLED / "serializers-python", "2.16.2")(source)
+    return install(INSTALLED / "serializers-python", "2.17.0")(source)
 
 
 def connect(binary, security, *options):

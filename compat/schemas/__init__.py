@@ -19,7 +19,7 @@ from registries import INSTALLED, pypi
 from .dice import Dice
 
 QUICK = "generated changes|built-in files"
-PACKAGES = ["confluent-kafka[avro,json,protobuf]==2.16.2", "grpcio-tools==1.86.1", "googleapis-common-protos==1.76.0"]
+PACKAGES = ["confluent-kafka[avro,json,protobuf]==2.17.0", "grpcio-tools==1.86.1", "googleapis-common-protos==1.76.0"]
 SEED = int(os.environ.get("SEED", 0))
 COUNT = int(os.environ.get("COUNT", 1000))
 # Each one creates a topic, and starts several processes.

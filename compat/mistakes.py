@@ -43,6 +43,14 @@ TRANSACTION_MISTAKES = {
 }
 # The exit codes for the variants of billing_two_inputs.py.
 TWO_INPUTS = {"merges": 0, "drops-web": 1, "joins": 0, "slow-merges": 0, "slow-drops-web": 1, "slow-joins": 0}
+SALE_AND_REFUND = ['{"type":"sale"}', '{"type":"refund"}']
+# Each case has a variant of billing_two_inputs.py, the lines of its samples, and the result of `produce-outage`.
+SAMPLE_CASES = {
+    "correct": ("merges", SALE_AND_REFUND, "pass"),
+    "skips-refunds": ("skips-refunds", SALE_AND_REFUND, "fail"),
+    "events": ("merges", [f"[{','.join(SALE_AND_REFUND)}]"], "untested"),
+    "too-many": ("merges", SALE_AND_REFUND * 5, "untested"),
+}
 
 
 class Mistake(NamedTuple):
@@ -221,6 +229,15 @@ def outage_of_each_input(binary, variant, expected):
     assert [result["result"] for result in data["rounds"]] == ["pass", expected], data["text"]
 
 
+def outage_of_each_sample(binary, variant, lines, expected):
+    """The exit for a sale must not hide that the service skips a refund in the same topic."""
+    with tempfile.NamedTemporaryFile("w", prefix="compat-", suffix=".jsonl") as samples:
+        print(*lines, sep="\n", file=samples, flush=True)
+        options = f"--feed=shop={samples.name}", "--expect=shop -> invoices", "--only=produce-outage"
+        _, data = only_round(binary, "billing_two_inputs.py", variant, *options)
+    assert [result["result"] for result in data["rounds"]] == ["pass", expected], data["text"]
+
+
 def left_join(binary):
     """No output depends on `web`, so a rule for it cannot be tested. The hint must lead to a verdict."""
     program = command(PROGRAMS / "services/billing_two_inputs.py")
@@ -264,6 +281,8 @@ def cases(binary):
         for variant, expected in ("merges", "pass"), ("skips-web", "fail"):
             case = partial(outage_of_each_input, binary, variant, expected)
             yield f"two-inputs/{variant} in an outage run {number}", case
+        for name, arguments in SAMPLE_CASES.items():
+            yield f"samples/{name} run {number}", partial(outage_of_each_sample, binary, *arguments)
         yield f"two-inputs/left-joins run {number}", partial(left_join, binary)
         for mistake, round_name in TRANSACTION_MISTAKES.items():
             yield f"transactions/{mistake} run {number}", partial(transaction_error, binary, mistake, round_name)

@@ -2,15 +2,17 @@
 
 The argument is one of these:
 
-  merges      writes an invoice for each record of either topic
-  drops-web   also commits the records of `web`, but writes no invoice for every third one
-  skips-web   exits if the invoice for `shop` fails, but ignores a failed invoice for `web`
-  joins       writes one invoice when both topics have had a key
-  left-joins  writes an invoice for each record of `shop`, whether or not `web` has had its key
+  merges         writes an invoice for each record of either topic
+  drops-web      also commits the records of `web`, but writes no invoice for every third one
+  skips-web      exits if the invoice for `shop` fails, but ignores a failed invoice for `web`
+  skips-refunds  exits if the invoice for a sale fails, but ignores a failed invoice for a refund
+  joins          writes one invoice when both topics have had a key
+  left-joins     writes an invoice for each record of `shop`, whether or not `web` has had its key
 
 With the prefix `slow-`, the first records take 35 s. The test must wait for them before it chooses the ids.
 """
 
+import json
 import os
 import sys
 import time
@@ -30,6 +32,12 @@ def check_delivery(error, _record):
         raise KafkaException(error)
 
 
+def ignores_errors(record):
+    if VARIANT == "skips-refunds":
+        return json.loads(record.value())["type"] == "refund"
+    return VARIANT == "skips-web" and record.topic() == "web"
+
+
 def needs_invoice(record):
     if VARIANT == "joins":
         keys_without_partner.symmetric_difference_update({record.key()})
@@ -47,8 +55,7 @@ while True:
         time.sleep(delay)
         delay = 0
     for record in filter(needs_invoice, records):
-        ignores_errors = VARIANT == "skips-web" and record.topic() == "web"
-        callback = None if ignores_errors else check_delivery
+        callback = None if ignores_errors(record) else check_delivery
         producer.produce("invoices", record.value(), record.key(), on_delivery=callback)
     producer.flush()
     if records and not keys_without_partner:

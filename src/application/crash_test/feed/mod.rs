@@ -73,6 +73,15 @@ pub(super) enum BadInput {
     UnknownSchema,
 }
 
+/// The records of one kind, for which the service may have a handler of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct InputSelection {
+    /// One of the [`Feed::independent_topics`]. `None` means all topics.
+    pub topic: Option<String>,
+    /// The index of a sample. In a topic with fewer samples, the index wraps around.
+    pub sample: u64,
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct FedRecord {
     pub partition: Partition,
@@ -97,8 +106,8 @@ pub(super) struct Feed {
     pub separate_topics: BTreeSet<String>,
     /// The service processes each of these topics without the records of the others.
     pub independent_topics: BTreeSet<String>,
-    /// While this is set, the other independent topics get no records.
-    pub only_input: Option<String>,
+    /// While this is set, the feed writes only the selected records.
+    selection: Option<InputSelection>,
     /// The numbers of the last [`Input::OnePerPartition`], for each set of topics that get the same numbers.
     last_per_partition: BTreeMap<BTreeSet<String>, Vec<u64>>,
 }
@@ -163,12 +172,42 @@ impl Feed {
         Ok(records)
     }
 
-    /// The sets of topics that get the same numbers. Each set has one of the separate topics, and all other topics. With
-    /// [`Self::only_input`], there is one set.
+    /// Each sample of each topic that can be fed on its own.
+    pub(super) fn selections(&self) -> Vec<InputSelection> {
+        let of_topic = |topic: Option<String>, count: u64| {
+            (0..count).map(move |sample| InputSelection {
+                topic: topic.clone(),
+                sample,
+            })
+        };
+        if self.independent_topics.len() < 2 {
+            return of_topic(None, self.sample_count()).collect();
+        }
+        self.topics
+            .iter()
+            .filter(|topic| self.independent_topics.contains(&topic.name))
+            .flat_map(|topic| of_topic(Some(topic.name.clone()), topic.samples.len().max(1) as u64))
+            .collect()
+    }
+
+    /// Limits the next records to `selection`. `None` ends that limit.
+    pub(super) fn select(&mut self, selection: Option<&InputSelection>) {
+        for topic in &mut self.topics {
+            topic.only_sample = selection.map(|selection| selection.sample);
+        }
+        self.selection = selection.cloned();
+    }
+
+    /// The sets of topics that get the same numbers. Each set has one of the separate topics, and all other topics. With a
+    /// selected topic, there is one set.
     fn recipient_sets(&self) -> Vec<BTreeSet<String>> {
         let mut common: BTreeSet<_> = self.topics.iter().map(|topic| topic.name.clone()).collect();
         common.retain(|name| !self.separate_topics.contains(name));
-        if let Some(input) = &self.only_input {
+        if let Some(input) = self
+            .selection
+            .as_ref()
+            .and_then(|selection| selection.topic.as_ref())
+        {
             common.retain(|name| !self.independent_topics.contains(name));
             common.insert(input.clone());
             return vec![common];
@@ -243,8 +282,11 @@ impl Feed {
         counts.into_iter().product()
     }
 
-    /// The number of samples of the topic that has the most; 1 without any.
+    /// The number of samples of the topic that has the most; 1 without any, and while one sample is selected.
     pub(super) fn sample_count(&self) -> u64 {
+        if self.selection.is_some() {
+            return 1;
+        }
         self.topics
             .iter()
             .map(|topic| topic.samples.len() as u64)
@@ -315,19 +357,45 @@ pub(crate) fn likely_id_field(topic: &str, lines: &[String]) -> Option<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn separate_topics_get_different_numbers_and_each_gets_all_its_samples() {
+    const TOPICS: [&str; 2] = ["shop", "web"];
+
+    /// Each topic has four samples.
+    fn two_topics() -> Feed {
         let samples = ["a", "b", "c", "d"].map(|kind| format!(r#"{{"kind":"{kind}"}}"#));
-        let names = ["shop", "web"];
         let mut feed = Feed::default();
-        for name in names {
+        for name in TOPICS {
             let format = TopicFormat {
                 partitions: 3,
                 encoder: Encoder::default(),
             };
             feed.add_topic(name, &samples, &[], format);
         }
-        feed.separate_topics = names.map(String::from).into();
+        feed
+    }
+
+    #[test]
+    fn a_selection_gets_one_sample_in_each_partition_of_one_topic() {
+        let mut feed = two_topics();
+        feed.independent_topics = TOPICS.map(String::from).into();
+        let selections = feed.selections();
+        assert_eq!(selections.len(), 8);
+
+        feed.select(Some(&selections[6]));
+        let records = feed.next_records(Input::OnePerPartition).unwrap();
+
+        let partitions: BTreeSet<_> = records
+            .iter()
+            .map(|fed| fed.partition.to_string())
+            .collect();
+        assert_eq!(Vec::from_iter(partitions), ["web/0", "web/1", "web/2"]);
+        let expected = Some(r#"{"kind":"c"}"#.into());
+        assert!(records.iter().all(|fed| fed.record.value == expected));
+    }
+
+    #[test]
+    fn separate_topics_get_different_numbers_and_each_gets_all_its_samples() {
+        let mut feed = two_topics();
+        feed.separate_topics = TOPICS.map(String::from).into();
 
         let records: Vec<_> = (0..4)
             .flat_map(|_| feed.next_records(Input::Records(1)).unwrap())

@@ -27,6 +27,8 @@ pub(super) struct FedTopic {
     pub name: String,
     /// The events of each sample. Most samples have one.
     pub samples: Vec<Vec<Sample>>,
+    /// While this index is set, each number gets that sample.
+    pub only_sample: Option<u64>,
     /// The paths of the JSON fields that are the same in all events of a sample, and get its number.
     entity_fields: Vec<String>,
     /// The paths of the other fields that rules name as ids. Each event has its own number there.
@@ -69,6 +71,7 @@ impl FedTopic {
         let mut topic = Self {
             name: name.to_owned(),
             samples,
+            only_sample: None,
             event_fields: ids
                 .into_iter()
                 .filter(|path| !entity_fields.contains(path))
@@ -110,6 +113,14 @@ impl FedTopic {
             .fold(1, u64::max)
     }
 
+    /// The events of the sample that a number gets; `None` without samples.
+    fn events(&self, number: u64) -> Option<&Vec<Sample>> {
+        in_turn(
+            &self.samples,
+            self.only_sample.map_or(number, |index| index + 1),
+        )
+    }
+
     /// A key that no other number has. A number fits the schemas of both strings and numbers.
     fn own_key(&self, number: u64) -> Bytes {
         let id_field = self
@@ -117,7 +128,13 @@ impl FedTopic {
             .first()
             .or(self.event_fields.first())
             .filter(|_| self.encoder.key.is_none());
-        in_turn(&self.samples, number)
+        // A key that repeats must stay the same while one sample is selected, or its partition would change.
+        let events = if self.key_numbers.is_empty() {
+            self.events(number)
+        } else {
+            in_turn(&self.samples, number)
+        };
+        events
             .and_then(|events| events[0].key(id_field.map(String::as_str), number))
             .unwrap_or_else(|| number.to_string().into())
     }
@@ -156,7 +173,7 @@ impl FedTopic {
 
     /// The events of one number. Fails if a sample does not fit the schema.
     pub(super) fn records(&self, number: u64) -> Result<Vec<FedRecord>, EncodeError> {
-        let Some(events) = in_turn(&self.samples, number) else {
+        let Some(events) = self.events(number) else {
             // The id is a string if the topic's schema allows no number.
             let with_id = |id: Value| self.record(&self.generate(&id, number), number, 0);
             let record = with_id(number.into())

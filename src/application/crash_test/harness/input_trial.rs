@@ -133,10 +133,11 @@ async fn run_trial(harness: &mut Harness<'_>, inputs: &BTreeSet<String>) -> Outc
     )
 }
 
-/// Queues a record for each partition of the other inputs. Returns the records that `input` would have got.
+/// Queues records for each partition and each sample of the other inputs. Returns the records that `input` would have got.
 fn feed_except(harness: &mut Harness<'_>, input: &str) -> Outcome<Vec<FedRecord>> {
-    let (withheld, written): (Vec<_>, Vec<_>) = harness
-        .next_records(Input::OnePerPartition)?
+    let mut records = harness.next_records(Input::OnePerPartition)?;
+    records.extend(harness.next_records(Input::Records(harness.feed.sample_count()))?);
+    let (withheld, written): (Vec<_>, Vec<_>) = records
         .into_iter()
         .partition(|record| *record.partition.topic == *input);
     for record in &written {

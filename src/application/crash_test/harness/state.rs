@@ -13,7 +13,7 @@ use crate::crash_test::checker::Checker;
 use crate::crash_test::dependency::DependencyRelay;
 use crate::crash_test::environment::Environment;
 use crate::crash_test::error::{CrashTestError, Outcome};
-use crate::crash_test::feed::{BadInput, FedRecord, Feed, Input};
+use crate::crash_test::feed::{BadInput, FedRecord, Feed, Input, InputSelection};
 use crate::crash_test::instances::Instances;
 use crate::crash_test::notes::RoundNotes;
 use crate::crash_test::profile::{OutputTopic, ServiceProfile, Trigger};
@@ -159,15 +159,15 @@ impl Harness<'_> {
         Ok(self.feed.next_records(input)?)
     }
 
-    /// Runs `action`, and feeds none of the other [independent topics](Feed::independent_topics) meanwhile.
+    /// Runs `action`, and feeds only the records of `selection` meanwhile.
     pub(crate) async fn with_only_input(
         &mut self,
-        topic: &str,
+        selection: &InputSelection,
         action: impl AsyncFn(&mut Self) -> Outcome,
     ) -> Outcome {
-        self.feed.only_input = Some(topic.to_owned());
+        self.feed.select(Some(selection));
         let outcome = action(self).await;
-        self.feed.only_input = None;
+        self.feed.select(None);
         outcome
     }
 

@@ -50,7 +50,7 @@ pub(super) async fn run(harness: &mut Harness<'_>) -> Outcome {
     measure_commit_interval(harness).await?;
     if has_committed_before {
         // The first commit came before this round, so the measurement above has missed a part of the interval.
-        let interval = time_between_commits(harness).await?;
+        let interval = measure_time_between_commits(harness).await?;
         let profile = harness.profile_mut();
         profile.commit_interval = profile.commit_interval.max(interval);
     }
@@ -121,7 +121,7 @@ async fn wait_for_next_commit(harness: &mut Harness<'_>) -> Outcome<bool> {
 
 /// Measures the time between two commits of one partition, because several consumers may commit in turn. Returns zero if
 /// the commits stop.
-async fn time_between_commits(harness: &mut Harness<'_>) -> Outcome<Duration> {
+async fn measure_time_between_commits(harness: &mut Harness<'_>) -> Outcome<Duration> {
     let earlier_commits = harness.environment().traffic().await?.commits.len();
     let deadline = Instant::now() + 2 * harness.wait_limits().for_step();
     while Instant::now() < deadline && wait_for_next_commit(harness).await? {

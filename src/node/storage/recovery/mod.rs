@@ -180,7 +180,7 @@ impl Recovery {
         self.complete_copies()?;
         let mut unsynced = None;
         while let Some(batch) = self.reader.next(wal_position)? {
-            for run in batch.records.chunk_by(|a, b| a.group == b.group) {
+            for run in batch.records.chunk_by(is_same_log) {
                 self.take(run, batch.id)?;
             }
             wal_position = batch.after;
@@ -279,7 +279,7 @@ impl Recovery {
         Ok(())
     }
 
-    /// Replays records of one group. Returns false if the group may have lost a record.
+    /// Replays records of one log. Returns false if the group may have lost a record.
     fn take(&mut self, records: &[WalRecord], batch: BatchId) -> io::Result<bool> {
         let Some(first) = records.first() else {
             return Ok(true);
@@ -467,6 +467,11 @@ impl Recovery {
         }
         Ok(())
     }
+}
+
+/// A group that is created again after its removal has a new log, whose records are numbered from 1.
+fn is_same_log(record: &WalRecord, next: &WalRecord) -> bool {
+    record.group == next.group && record.change != LogChange::Remove
 }
 
 fn opened_number(record: &WalRecord) -> Option<u64> {

@@ -2,6 +2,7 @@
 //! replace them, and records that clients have deleted.
 
 use std::fs;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use chronik_model::defaults::LOW_DISK_SPACE;
@@ -148,6 +149,33 @@ fn closing_the_storage_does_not_recreate_a_removed_log() {
     drop((log, storage));
     let storage = open(dir.path());
     assert_eq!(storage.shared().groups().len(), 0);
+}
+
+#[test]
+fn a_log_that_is_removed_and_created_again_in_one_batch_survives_a_kill() {
+    let dir = ram_dir();
+    let storage = open(dir.path());
+    grow(&records(&storage, 0), 3);
+
+    // The writer waits in this callback, so its next batch has both the removal and the creation.
+    let barrier = Arc::new(Barrier::new(2));
+    let writer = Arc::clone(&barrier);
+    let wait_twice = Box::new(move |_| {
+        writer.wait();
+        writer.wait();
+    });
+    records(&storage, 1)
+        .append(vec![member(1, 0)], wait_twice)
+        .unwrap();
+    barrier.wait();
+    storage.remove_group(group_id(0)).unwrap();
+    let log = records(&storage, 0);
+    barrier.wait();
+    grow(&log, 5);
+
+    let after_kill = ram_dir();
+    copy(dir.path(), after_kill.path());
+    assert_eq!(all(&records(&open(after_kill.path()), 0)), all(&log));
 }
 
 #[test]

@@ -227,7 +227,7 @@ impl<'a> Matching<'a> {
     }
 
     /// Returns another rule's input that has the same ids and the same output, so that an output for one input can hide a
-    /// loss in the other. See [`Self::can_hide_loss`] for how a join is told from a merge.
+    /// loss in the other. [`Self::can_hide_loss`] distinguishes a join from a merge.
     pub(crate) fn merged_input(&self) -> Option<&'a Side> {
         let graph = self.rule_graph();
         let is_merged = |other: &&Rule| {
